@@ -7,72 +7,33 @@
 //! *Invariant:* a pod that runs is never restarted because the agent, the manager or the network between them was away.
 //! The agent imports drivers as traits only, and nothing of the control plane.
 
-mod action;
-mod archive;
 mod backup;
-mod blobs;
-mod boot;
-mod callback;
-mod changes;
-mod checks;
-mod copies;
-mod dataplane;
-mod deliver;
-mod discovery;
 mod disk;
 mod engine;
-mod exec;
-mod former;
-mod gate;
-mod given;
+mod files;
 mod health;
-mod hold;
-mod inner;
-mod keyring;
-mod ledger;
+mod http_api;
+mod images;
 mod logs;
-mod moved;
-mod observe;
-mod offered;
-mod outage;
-mod plane;
+mod manager;
+mod network;
 mod pod;
-mod prepare;
-mod probe;
-mod pull;
-mod renew;
-mod report;
-mod resolve;
-mod samples;
-mod serve;
-mod session;
-mod shared;
-mod signals;
-mod staging;
-mod state;
-mod steps;
-mod surroundings;
+mod resource_usage;
 #[cfg(test)]
 mod testing;
-mod told;
-mod turns;
-mod usage;
 mod volumes;
-mod withheld;
-mod worker;
 
-pub use archive::worker as cp_worker;
-pub use changes::{ChangedReceiver, change_channel};
-pub use deliver::mount_projected_tmpfs;
 pub use disk::release_reserve_if_full;
-pub use moved::{OnManagerMoved, is_local_address};
-pub use renew::OnRenewed;
+pub use engine::runtime_events::{ChangedReceiver, change_channel};
+pub use files::archive::worker as cp_worker;
+pub use files::projected_writer::mount_projected_tmpfs;
+pub use manager::certificate_renewal::OnRenewed;
+pub use network::address_change::{OnManagerMoved, is_local_address};
 
-use api::{assignment::Assignment, name::Name, server::ServerFacts};
+use api::{assignment::Assignment, cluster::server::ServerFacts, primitives::name::Name};
 use base::supervise::Scope;
 use driver::{Builder, Content, Images, LinkKeys, Network, Ports, Reach, Runtime, runtime::Inspect};
-use engine::Engine;
-use inner::EngineConfig;
+use engine::{Engine, context::EngineConfig};
 use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -120,7 +81,7 @@ pub struct Drivers {
     /// By `info().kind`.
     pub runtimes: Vec<Arc<dyn Runtime>>,
     /// Shares and pools. None: this agent takes no part in them.
-    pub shared: Option<Arc<dyn driver::shared::SharedStorage>>,
+    pub shared: Option<Arc<dyn driver::shared_storage::SharedStorage>>,
     /// Eyes on pods, shared by the runtimes.
     pub inspect: Arc<dyn Inspect>,
     /// The kernel's network.
@@ -166,7 +127,7 @@ pub enum AgentError {
 pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, scope: Scope) -> Result<(), AgentError> {
     let run_dir = options.run_dir.clone();
     std::fs::create_dir_all(&run_dir).map_err(|source| AgentError::Directory { path: run_dir, source })?;
-    let projected_dir = options.run_dir.join(deliver::PROJECTED_DIR);
+    let projected_dir = options.run_dir.join(files::projected_writer::PROJECTED_DIR);
     let listener = wire::server::bind(options.listen).await?;
     let setup = EngineConfig {
         server: options.server.clone(),
@@ -174,13 +135,13 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
         projected_dir,
         parallel: options.parallel,
         drivers,
-        sources: blobs::sources(&options, tokio::runtime::Handle::current()),
+        sources: images::peer_blobs::sources(&options, tokio::runtime::Handle::current()),
         scope: scope.clone(),
     };
     let engine = Engine::start(setup, changed).await?;
-    let manager = Arc::new(moved::ManagerLocation::new(options.manager, Arc::clone(&options.follow)));
-    let router = serve::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
-    let router = router.layer(axum::Extension(serve::metrics::Expiry(options.identity.expires()?)));
+    let manager = Arc::new(network::address_change::ManagerLocation::new(options.manager, Arc::clone(&options.follow)));
+    let router = http_api::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
+    let router = router.layer(axum::Extension(http_api::metrics::Expiry(options.identity.expires()?)));
     let grantors = volumes::leases::LeaseClient {
         manager: Client::tls(options.manager, &options.identity)?,
         identity: options.identity.clone(),
@@ -193,22 +154,22 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let contact = start_outage_components(&options, &engine, &scope);
     if let Some(path) = options.discovery_socket.clone() {
         let client = Client::tls(options.manager, &options.identity)?;
-        scope.component("endpoints' socket", discovery::serve(client, path, scope.clone()));
+        scope.component("endpoints' socket", manager::discovery_proxy::serve(client, path, scope.clone()));
     }
-    scope.component("certificate", renew::run(options.clone()));
+    scope.component("certificate", manager::certificate_renewal::run(options.clone()));
     let callback =
-        callback::Callback { api: (std::net::Ipv4Addr::LOCALHOST, options.listen.port()).into(), scope: scope.clone() };
-    let session = session::Session { options, engine, manager, contact, callback };
+        manager::callback::Callback { api: (std::net::Ipv4Addr::LOCALHOST, options.listen.port()).into(), scope: scope.clone() };
+    let session = manager::session::Session { options, engine, manager, contact, callback };
     scope.component("session", session.run());
     scope.stopping().await;
     Ok(())
 }
 
 /// Starts what works without a manager: the checks of backends, and the socket for commands on this server's containers.
-fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<outage::Contact> {
-    let contact = Arc::new(outage::Contact::new());
-    scope.component("outage", outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
-    let router = serve::local::router(engine, Arc::clone(&contact), options.manager);
+fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<manager::outage::Contact> {
+    let contact = Arc::new(manager::outage::Contact::new());
+    scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
+    let router = http_api::local_socket::router(engine, Arc::clone(&contact), options.manager);
     let (path, own) = (options.run_dir.join(wire::client::outage::SOCKET), scope.clone());
     scope.component(
         "local socket",

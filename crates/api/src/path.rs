@@ -84,7 +84,7 @@
 //!
 //! The registry (TCP [`REGISTRY_PORT`]) has the paths of the OCI distribution specification, below `/v2/`.
 
-use crate::noun::Kind;
+use crate::resource::Kind;
 
 /// TCP port of the control plane's API, and UDP port of its heartbeats.
 pub const MANAGER_PORT: u16 = 7443;

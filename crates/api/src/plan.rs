@@ -1,8 +1,10 @@
 //! The plan: what we decided, complete, so that executing leaves nothing to choose. Written by the planner only.
 
 use crate::{
-    name::{InstanceId, Name},
-    quantity::{Span, Timestamp},
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::{Span, Timestamp},
+    },
     spec::NetworkMode,
 };
 use schemars::JsonSchema;

@@ -1,9 +1,11 @@
 //! Reports: what a server says it is. Written by its agent only; soft state, sent whole on every new session.
 
 use crate::{
-    mesh::KeyReport,
-    name::{InstanceId, Name},
-    quantity::{Bytes, Timestamp},
+    network::mesh::KeyReport,
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::{Bytes, Timestamp},
+    },
     spec::{Limits, Protocol},
 };
 use schemars::JsonSchema;
@@ -39,7 +41,7 @@ pub struct Report {
     pub keys: KeyReport,
     /// How its part of each share and pool is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub shared: BTreeMap<Name, crate::shared::SourceReport>,
+    pub shared: BTreeMap<Name, crate::volume::shared_storage::SourceReport>,
 }
 
 /// A port that a program of the server itself has.

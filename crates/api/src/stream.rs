@@ -3,7 +3,7 @@
 //! A frame is one byte of kind, four bytes of length (big endian), and so many bytes. At most [`FRAME_MAX`] bytes a frame. Shims speak it
 //! with their agent too.
 
-use crate::quantity::Timestamp;
+use crate::primitives::quantity::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -6,8 +6,8 @@
 //! manifest that was made when it was saved, whatever restic's exit code said. A manifest covers a whole volume, so single files
 //! are verified by restic instead, against the hashes in the repository.
 
-mod files;
-mod local;
+mod local_fs;
+mod merge_files;
 mod repository;
 mod restic;
 mod scratch;

@@ -2,8 +2,8 @@
 
 use crate::{
     Progress, cannot,
-    files::TreeEntry,
-    local::{copy, create_private_dir},
+    local_fs::{copy, create_private_dir},
+    merge_files::TreeEntry,
     repository::Repository,
     stats,
 };

@@ -5,10 +5,10 @@
 
 pub mod backoff;
 pub mod env;
-pub mod out;
 pub mod reconcile;
-pub mod root;
+pub mod rooted_dir;
 pub mod signals;
+pub mod stdio;
 pub mod supervise;
 pub mod sync;
 pub mod undo;

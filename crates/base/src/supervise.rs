@@ -9,8 +9,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{Mutex, watch};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// A scope of tasks that live and end together. Cheap to clone.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, Result, cannot},
-    work,
+    filesystem::work_dir,
 };
 use api::Timestamp;
 use nix::fcntl::{Flock, FlockArg};
@@ -51,7 +51,7 @@ impl Cache {
     pub fn open(state: &Path) -> Result<Self> {
         let [steps, reads, mounts] = ["steps", "reads", "mounts"].map(|name| state.join(name));
         for directory in [&steps, &reads, &mounts] {
-            work::create_private_dir(directory)?;
+            work_dir::create_private_dir(directory)?;
         }
         Ok(Self { steps, reads, mounts, next: AtomicU64::new(0) })
     }
@@ -92,7 +92,7 @@ impl Cache {
     /// Where the directories of a cache mount lie.
     pub fn mount(&self, id: &str) -> Result<PathBuf> {
         let directory = self.mounts.join(key(&[id]));
-        work::create_private_dir(&directory)?;
+        work_dir::create_private_dir(&directory)?;
         Ok(directory)
     }
 
@@ -112,7 +112,7 @@ impl Cache {
                 // Somebody's while it is locked.
                 let Some(_held) = try_lock(&lock_path(&entry.path()))? else { continue };
                 freed += usage(&entry.path());
-                work::unmount_and_remove(&entry.path())?;
+                work_dir::unmount_and_remove(&entry.path())?;
             }
         }
         Ok(freed)
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(Cache::open(state.path()).unwrap().get(&own), Some(entry));
         let (free, used) = (cache.mount("free").unwrap().join("0"), cache.mount("used").unwrap().join("0"));
         for directory in [&free, &used] {
-            work::create_private_dir(directory).unwrap();
+            work_dir::create_private_dir(directory).unwrap();
             fs::write(directory.join("file"), vec![1; 10_000]).unwrap();
         }
         let held = try_lock_shared(&lock_path(&used)).unwrap();

@@ -1,11 +1,11 @@
 //! A build from beginning to end: receive, plan, get the bases, build stages side by side, write the image.
 
 use crate::{
-    Builder, archive,
-    bases::{Bases, ImageResolver},
-    config,
+    Builder,
+    base_images::{Bases, ImageResolver},
     error::{Error, Result},
-    site::{BuildSession, BuiltStage},
+    image_config, receive,
+    session::{BuildSession, BuiltStage},
 };
 use api::{image::LocalImage, spec::ContainerKind};
 use base::sync::IgnorePoison as _;
@@ -36,7 +36,7 @@ impl Builder {
         is_cancelled: IsCancelled<'_>,
     ) -> Result<LocalImage> {
         let work = self.area.create_work_dir()?;
-        let received = archive::receive(archive, self.drivers.layers.as_ref(), &work)?;
+        let received = receive::receive(archive, self.drivers.layers.as_ref(), &work)?;
         let kind = Kind::from_file_name(&received.request.file);
         let recipe = recipe::read(kind, &received.request.text)?;
         let resolver = ImageResolver { drivers: &self.drivers, cache: &self.cache, request: &received.request, source, progress };
@@ -163,14 +163,19 @@ fn finish(session: &BuildSession<'_>, kind: ContainerKind) -> Result<LocalImage>
         Some(image) => image.clone(),
         None => {
             // An image has a layer, be it empty.
-            history.push(config::history_entry("an empty layer, since no step made one", built.chain.built_at, false));
+            history.push(image_config::history_entry("an empty layer, since no step made one", built.chain.built_at, false));
             tools.layers.stack(None, &Upper { path: session.work.create_subdir()?, ids: None }, session.progress)?
         }
     };
     let architecture =
         plan.stage(plan.target).map_or_else(|| host_platform().architecture, |stage| stage.platform.architecture.clone());
-    let finished =
-        config::ImageMetadata { state: &built.state, history, created: built.chain.created(), kind, architecture: &architecture };
-    let configuration = config::serialise(tools.images.as_ref(), &image, finished)?;
+    let finished = image_config::ImageMetadata {
+        state: &built.state,
+        history,
+        created: built.chain.created(),
+        kind,
+        architecture: &architecture,
+    };
+    let configuration = image_config::serialise(tools.images.as_ref(), &image, finished)?;
     Ok(tools.layers.configure(&image.digest, &configuration, session.progress)?)
 }

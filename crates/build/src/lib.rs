@@ -10,33 +10,21 @@
 //! *Invariants:* every path of a file or an archive is resolved by the kernel inside the root it belongs to ([`root`]). All a build
 //! makes on the way lies in its own directory ([`work`]) and ends with it; what a killed process left is removed by the next.
 
-mod archive;
-mod bases;
+mod base_images;
 mod cache;
-mod config;
-mod copy;
-mod databases;
 mod error;
 mod executor;
-mod fetch;
-mod inputs;
-mod mounts;
-mod output;
-mod root;
-mod run;
-mod select;
-mod server_apt;
-mod site;
+mod filesystem;
+mod image_config;
+mod receive;
+mod session;
 mod stage;
-mod stubs;
-mod tree;
-mod view;
-mod work;
+mod step;
 
 pub use error::{Error, Result};
-pub use server_apt::AptSettings;
+pub use step::run::server_apt::AptSettings;
 
-use crate::{cache::Cache, work::WorkRoot};
+use crate::{cache::Cache, filesystem::work_dir::WorkRoot};
 use api::image::LocalImage;
 use driver::{
     BuildNetworkDriver, Images, Layers, Runtime,
@@ -109,7 +97,7 @@ impl driver::Builder for Builder {
     }
 
     fn copy_out(&self, layers: &[PathBuf], path: &str, into: &Path) -> driver::Result<()> {
-        Ok(copy::copy_out(layers, path, into, &self.area.create_work_dir()?)?)
+        Ok(step::copy::copy_out(layers, path, into, &self.area.create_work_dir()?)?)
     }
 
     fn prune(&self) -> driver::Result<u64> {

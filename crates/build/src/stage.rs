@@ -2,13 +2,15 @@
 
 use crate::{
     cache::{Entry, Key, key},
-    config,
-    copy::{self, CopyRequest},
     error::{Error, Result},
-    fetch::{self, Download},
-    run,
-    site::{BuildSession, BuiltStage, LayerChain},
-    work::WorkDir,
+    filesystem::work_dir::WorkDir,
+    image_config,
+    session::{BuildSession, BuiltStage, LayerChain},
+    step::{
+        copy::{self, CopyRequest},
+        download::{self, Download},
+        run,
+    },
 };
 use api::{
     Timestamp,
@@ -18,8 +20,8 @@ use api::{
 use driver::image::Upper;
 use recipe::{
     Base, Effect, Location, Stage, StageState,
+    dockerfile::instruction::Network,
     effect::{Origin, Run},
-    instruction::Network,
 };
 use std::path::PathBuf;
 
@@ -108,13 +110,13 @@ impl BuildSession<'_> {
     fn run_step(&self, chain: &mut LayerChain, effect: &Effect, step: &Step<'_>) -> Result<()> {
         let Some(text) = effect.cache_text() else {
             self.report_step(step, false);
-            chain.history.push(config::history_entry(step.text, chain.built_at, true));
+            chain.history.push(image_config::history_entry(step.text, chain.built_at, true));
             return Ok(());
         };
         let work = self.work.create_nested()?;
         let mut fetched = match effect {
             // What is not known before is fetched before, to find out whether it is another.
-            Effect::Add(added) if fetch::affects_cache_key(added) => fetch::download_all(self, added, &work)?,
+            Effect::Add(added) if download::affects_cache_key(added) => download::download_all(self, added, &work)?,
             _ => Vec::new(),
         };
         let inputs = self.inputs(effect, &text, &fetched, &work)?;
@@ -125,9 +127,9 @@ impl BuildSession<'_> {
             None => {
                 self.report_step(step, false);
                 if let Effect::Add(added) = effect
-                    && !fetch::affects_cache_key(added)
+                    && !download::affects_cache_key(added)
                 {
-                    fetched = fetch::download_all(self, added, &work)?;
+                    fetched = download::download_all(self, added, &work)?;
                 }
                 let image = match effect {
                     Effect::Run(run) => self.run_command(chain, run, step)?,
@@ -141,7 +143,7 @@ impl BuildSession<'_> {
         if cached {
             self.report_step(step, true);
         }
-        chain.history.push(config::history_entry(step.text, Some(made), false));
+        chain.history.push(image_config::history_entry(step.text, Some(made), false));
         (chain.key, chain.image, chain.built_at) = (own, Some(image), Some(made));
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The address people reach an app at, as somebody typed it: `blog.example.org`, `https://example.org/blog`.
 
-use crate::text::UrlPart;
+use crate::template::UrlPart;
 
 /// An address in parts.
 #[derive(Clone, Debug, PartialEq, Eq)]

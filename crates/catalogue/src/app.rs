@@ -1,8 +1,8 @@
 //! An app as a value: what its file says, read and checked.
 
 use crate::{
-    secret::Form,
-    text::{Reference, Template},
+    instance::secret::Form,
+    template::{Reference, Template},
 };
 use api::spec::Protocol;
 use std::{

@@ -2,13 +2,10 @@
 
 use crate::{
     app::{App, Engine},
-    line::find_field_line,
-    parse::parse,
-    problem::file_name,
-    problem::{RequestError, ValidationError, ValidationErrors},
-    relations,
+    error::{RequestError, ValidationError, ValidationErrors, file_name},
+    parse::{cross_app_checks, field_line::find_field_line, parse},
 };
-use api::suggest;
+use api::error::suggest;
 use std::collections::BTreeMap;
 
 /// The files of `apps`, in the order of their names.
@@ -46,7 +43,7 @@ impl Catalogue {
         }
         // What is not there because it could not be read would be complained about twice.
         if errors.is_empty() {
-            errors = relations::check(&apps);
+            errors = cross_app_checks::check(&apps);
             for (id, text) in texts {
                 let its = errors.iter_mut().filter(|error| error.file == file_name(id));
                 its.for_each(|error| error.line = find_field_line(text, &error.field));

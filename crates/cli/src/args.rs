@@ -1,12 +1,15 @@
 //! The command table: every command with its arguments. A command's doc comment is its manual.
 
-use crate::command::{
-    apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun,
-    own, prune, ps, publish, registry, run, server, service, show, site, start, stats, stream, system, token, transfer, volume,
-    wait,
+use crate::{
+    command::{
+        apps, build, certificates, commit, context, cp, diff_export, events, exec_attach, get, hosts, image, inspect, ip, job,
+        lifecycle, login, logs, ls, prune, ps, publish, registry, run, server, service, set, show, site, start, stats, token,
+        transfer, volume, wait,
+    },
+    parser::{flags::Global, lazy_subcommands::Deferred},
+    resource,
 };
-use crate::{deferred::Deferred, flags::Global};
-use api::{Name, noun::NetworkType, quantity::Span};
+use api::{Name, primitives::quantity::Span, resource::NetworkType};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::{net::IpAddr, path::PathBuf};
 
@@ -32,34 +35,34 @@ pub enum Command {
     Host(HostCommand),
     Run(run::RunArgs),
     Create(run::CreateArgs),
-    Ls(list::LsArgs),
+    Ls(ls::LsArgs),
     Ps(ps::PsArgs),
     Show(show::ShowArgs),
     Inspect(inspect::InspectArgs),
     Start(start::StartArgs),
-    Stop(container::StopArgs),
-    Restart(container::RestartArgs),
-    Freeze(container::PowerArgs),
-    Unfreeze(container::UnfreezeArgs),
+    Stop(lifecycle::StopArgs),
+    Restart(lifecycle::RestartArgs),
+    Freeze(lifecycle::PowerArgs),
+    Unfreeze(lifecycle::UnfreezeArgs),
     Wait(wait::WaitArgs),
     Port(wait::PortCommandArgs),
-    Kill(container::KillArgs),
-    Rm(container::RemoveArgs),
+    Kill(lifecycle::KillArgs),
+    Rm(lifecycle::RemoveArgs),
     Prune(prune::PruneArgs),
-    Rename(container::RenameArgs),
+    Rename(lifecycle::RenameArgs),
     Build(build::BuildArgs),
     Commit(commit::CommitArgs),
     Clone(commit::CloneArgs),
     #[command(flatten)]
     Transfers(transfer::TransferCommands),
     Snapshot(commit::SnapshotArgs),
-    Set(system::SetArgs),
-    Exec(stream::ExecArgs),
-    Attach(stream::AttachArgs),
+    Set(set::SetArgs),
+    Exec(exec_attach::ExecArgs),
+    Attach(exec_attach::AttachArgs),
     Logs(logs::LogsArgs),
-    Cp(files::CpArgs),
-    Diff(own::DiffArgs),
-    Export(own::ExportArgs),
+    Cp(cp::CpArgs),
+    Diff(diff_export::DiffArgs),
+    Export(diff_export::ExportArgs),
     Stats(stats::StatsArgs),
     Top(stats::TopArgs),
     Apps(apps::AppsArgs),
@@ -82,14 +85,14 @@ pub enum Command {
     #[command(subcommand)]
     Registry(Deferred<registry::RegistryCommand>),
     #[command(flatten)]
-    Noun(noun::ResourceCommand),
+    Noun(resource::ResourceCommand),
     /// Give a container a fixed IP address
     #[command(subcommand)]
     Ip(Deferred<ip::IpCommand>),
     /// Serve an app at a host name, over HTTP or HTTPS
     #[command(subcommand)]
     Site(Deferred<site::Command>),
-    Certificates(https::CertificatesArgs),
+    Certificates(certificates::CertificatesArgs),
     /// Edit this machine's hosts file, to try sites without DNS
     #[command(subcommand)]
     Hosts(Deferred<hosts::Command>),
@@ -117,7 +120,7 @@ pub enum Command {
         /// Show those of this server's containers, and not those of the cluster
         server: Option<api::Name>,
     },
-    Version(list::VersionArgs),
+    Version(ls::VersionArgs),
 }
 
 /// Commands that act on this machine.

@@ -1,6 +1,6 @@
 //! Opens the files that users name, and reads them through [`api::text`].
 
-use api::{Error, Result, text};
+use api::{Error, Result, primitives::text};
 use std::{fs::File, io, path::Path};
 
 const STDIN: &str = "standard input";
@@ -43,7 +43,7 @@ pub fn text(file: impl AsRef<Path>) -> Result<String> {
 pub fn passphrase(file: &str) -> Result<String> {
     let passphrase = String::from_utf8(bytes(file)?).or_else(|other| text::decode(other.as_bytes(), &name(file)))?;
     if passphrase.contains('\0') {
-        crate::say::note(&format!(
+        crate::output::message::note(&format!(
             "warning: {} contains NUL bytes, like UTF-16 without a byte order mark, so this passphrase cannot be typed",
             name(file)
         ));

@@ -4,39 +4,21 @@
 //! to whoever called [`parse`].
 
 mod args;
+mod client;
 mod command;
 mod complete;
-mod connect;
-mod contexts;
-mod conversation;
-mod credentials;
-mod deferred;
+#[cfg(test)]
+mod consistency;
 mod dispatch;
 mod docker;
-mod filter;
-mod flags;
-mod flat;
-mod format;
-mod help;
-#[cfg(test)]
-mod hints;
 mod input;
-mod interrupt;
-mod moment;
+pub mod managed_service;
 mod output;
-mod ports;
+mod parser;
+pub mod pod_flags;
 mod progress;
-#[cfg(test)]
-mod reference;
-#[cfg(test)]
-mod released;
-mod say;
-mod several;
-mod shell;
-mod sink;
-mod store;
+pub mod resource;
 mod terminal;
-mod usage;
 
 pub use args::{HostCommand, JoinArgs, SandboxVerb, UpArgs};
 pub use complete::complete;
@@ -58,7 +40,7 @@ pub enum Invocation {
 /// A request to the cluster, ready to be run.
 pub struct ClientCommand {
     command: Box<Command>,
-    global: flags::Global,
+    global: parser::flags::Global,
     /// The hint to add if it fails, because the line looks like a command of another tool.
     other_tool_hint: Option<&'static str>,
 }
@@ -66,19 +48,19 @@ pub struct ClientCommand {
 /// Reads a command line. When there is nothing to run (help, a usage error), what had to be said has been said.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let other_tool_hint = usage::habits::hint(&flat::typed_command(&args));
-    match parse_canonical(flat::rewrite(args)) {
+    let other_tool_hint = parser::usage::other_tools::hint(&parser::flat_commands::typed_command(&args));
+    match parse_canonical(parser::flat_commands::rewrite(args)) {
         Ok(Cli { command: Command::Host(host), global }) => check_host_command(host, &global).map_err(|error| fail(&error)),
         Ok(Cli { command, global }) => {
             Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, other_tool_hint }))
         }
-        Err(error) => Err(usage::report(&error, other_tool_hint)),
+        Err(error) => Err(parser::usage::report(&error, other_tool_hint)),
     }
 }
 
 /// Host commands ignore contexts. Somebody who means another cluster must not take this machine down, nor mistake a new cluster for it.
-fn check_host_command(host: HostCommand, global: &flags::Global) -> api::Result<Invocation> {
-    let remote = connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != contexts::LOCAL);
+fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api::Result<Invocation> {
+    let remote = client::connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != client::contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
     if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. }) {
         let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
@@ -88,7 +70,7 @@ fn check_host_command(host: HostCommand, global: &flags::Global) -> api::Result<
         host,
         HostCommand::Up(_) | HostCommand::Join(_) | HostCommand::Restore(_) | HostCommand::Sandbox(SandboxVerb::Up { .. })
     ) {
-        say::note(&format!("other commands still go to context {name}; to change that: roost context use local"));
+        output::message::note(&format!("other commands still go to context {name}; to change that: roost context use local"));
     }
     Ok(Invocation::Host(host))
 }
@@ -98,7 +80,7 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let args = docker::normalise_args(args);
     let tried = |mut definition: clap::Command| {
         let matches = definition.try_get_matches_from_mut(&args)?;
-        usage::reject_empty_positionals(&definition, &matches)?;
+        parser::usage::reject_empty_positionals(&definition, &matches)?;
         Ok(matches)
     };
     // Help and mistakes are about commands that were not asked for as well.
@@ -114,7 +96,7 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
 fn parse_generated(words: Vec<String>) -> api::Result<Command> {
     let helps = || api::Error::usage("flags behind the image ask for help: roost run --help");
     let read = parse_canonical(words.into_iter().map(OsString::from).collect()).map(|cli| cli.command);
-    read.map_err(|error| usage::to_usage_error(&error).unwrap_or_else(helps))
+    read.map_err(|error| parser::usage::to_usage_error(&error).unwrap_or_else(helps))
 }
 
 /// What stands in a command line of `roost run`.
@@ -137,7 +119,7 @@ fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
 pub fn definition() -> clap::Command {
     let mut all = lazy_definition();
     all.build();
-    help::with_grouped_help(all)
+    parser::help::with_grouped_help(all)
 }
 
 /// One command of the first level, with all that it takes.
@@ -177,6 +159,6 @@ pub async fn run(command: ClientCommand) -> ExitCode {
 
 /// Says an error as people get to see it, and gives its exit code.
 pub fn fail(error: &api::Error) -> ExitCode {
-    say::error(error);
+    output::message::error(error);
     ExitCode::from(error.kind.exit_code())
 }

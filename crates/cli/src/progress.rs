@@ -74,7 +74,7 @@ impl ProgressLine {
 
     /// Says something above it.
     pub fn note(&self, line: &str) {
-        self.bar.suspend(|| crate::say::note(line));
+        self.bar.suspend(|| crate::output::message::note(line));
     }
 
     /// Ends it, and says how long it took.
@@ -97,7 +97,7 @@ where
         Some(message) => match tokio::time::timeout(WAIT_NOTICE_DELAY, lines.next()).await {
             Ok(next) => next,
             Err(_) => {
-                crate::say::note(&message);
+                crate::output::message::note(&message);
                 lines.next().await
             }
         },
@@ -219,9 +219,9 @@ pub async fn wait_for_routes(client: &Client) {
         Ok(PropagationStatus { behind }) if behind.is_empty() => {}
         Ok(PropagationStatus { behind }) => {
             let names: Vec<&str> = behind.iter().map(Name::as_str).collect();
-            crate::say::note(&format!("  {} has not followed yet with names and ports", names.join(", ")));
+            crate::output::message::note(&format!("  {} has not followed yet with names and ports", names.join(", ")));
         }
-        Err(error) => crate::say::note(&format!("  whether names and ports have followed is not known: {error}")),
+        Err(error) => crate::output::message::note(&format!("  whether names and ports have followed is not known: {error}")),
     }
 }
 
@@ -244,7 +244,7 @@ const STATUS_NOTICE_DELAY: Duration = Duration::from_secs(10);
 pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
     tokio::time::sleep(STATUS_NOTICE_DELAY).await;
     if !std::io::stderr().is_terminal() && !last.borrow().is_empty() {
-        crate::say::note(&format!("  waiting for {name}: {}", last.borrow()));
+        crate::output::message::note(&format!("  waiting for {name}: {}", last.borrow()));
     }
     std::future::pending().await
 }
@@ -389,7 +389,7 @@ pub async fn wait_for_health(client: &Client, view: Option<&ContainerView>) -> R
     match wait_until(client, WaitOptions { name: &view.name, path: &path, timeout: HEALTH_TIMEOUT }, running_state).await {
         Err(error) if error.kind == Kind::Interrupted => Err(error),
         Err(error) => {
-            crate::say::note(&format!("{} runs, and is not healthy yet: {}", view.name, error.message));
+            crate::output::message::note(&format!("{} runs, and is not healthy yet: {}", view.name, error.message));
             Ok(())
         }
         Ok(_) => Ok(()),

@@ -1,14 +1,14 @@
 //! Admission of a database's settings and certificates, which needs the running engine and the cluster's keys.
 
-use crate::{Control, admit::site::decrypt_secret, clock, keyring, managed, view};
+use crate::{Control, admit::secret_values::decrypt_secret, clock, keyring, managed_services, view};
 use api::{
     ClusterState, Error, Name, Result, Span, Timestamp,
-    noun::{Db, Kind, Record, Secret, Spec, Tls, db::DbTls, https::CertificateView},
+    resource::{Db, Kind, Record, Secret, Spec, Tls, db::DbTls, frontend::https::CertificateView},
 };
 use base64::Engine as _;
 use std::time::Duration;
 use tokio::time::timeout;
-use wire::{database_ca, site};
+use wire::certificates::{database_ca, site};
 
 /// The longest time for a trial start of the engine.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
@@ -67,9 +67,9 @@ pub async fn check(
     let runs = view::record_containers(&state, &record);
     let is_stuck = !next.stopped && !runs.iter().any(|runs| runs.name == *name && runs.serves);
     let Some(running) = runs.iter().find(|runs| runs.serves) else { return Ok(Restart(is_stuck)) };
-    let files = managed::archive(control, plan::database_validation_files(next))?;
+    let files = managed_services::archive(control, plan::database_validation_files(next))?;
     let unchecked = || Error::failed(format!("{name} cannot check its new settings, so nothing was changed"));
-    let checked = timeout(CHECK_TIMEOUT, managed::run(control, &running.name, "check", &files)).await;
+    let checked = timeout(CHECK_TIMEOUT, managed_services::run(control, &running.name, "check", &files)).await;
     let (ended, output) = checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?;
     let refused = Error::usage(format!("{name} refuses these settings, so nothing was changed"));
     let error = if ended.code == EXIT_BAD_CONFIG { refused } else { unchecked() };

@@ -4,23 +4,23 @@
 
 use crate::{
     Control, clock,
-    stored::{encode, store_error},
-    world::{CachedState, decode},
+    state_cache::{CachedState, decode},
+    store_codec::{encode, store_error},
 };
 use api::{
-    Error, Result, key,
-    keyring::Keyring,
-    noun::{Record, Spec, https::Issued},
+    Error, Result,
+    cluster::{keyring::Keyring, store_key},
+    resource::{Record, Spec, frontend::https::Issued},
 };
 use base::supervise::Scope;
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{cell::Cell, sync::Arc};
 use store::{Commit, Entry, Write};
-use wire::seal::{Keys, SealKey};
+use wire::encryption::{Keys, SealKey};
 
 /// Every prefix of the store that holds encrypted values.
-const PREFIXES: [&str; 3] = [key::RESOURCES, key::ISSUED, key::ACME_ACCOUNTS];
+const PREFIXES: [&str; 3] = [store_key::RESOURCES, store_key::ISSUED, store_key::ACME_ACCOUNTS];
 
 /// Gives a cluster that has no key ring its first one. A key that the store names is never replaced here: it may be recoverable.
 pub async fn ensure_initialised(control: &Control) -> Result<()> {
@@ -31,7 +31,7 @@ pub async fn ensure_initialised(control: &Control) -> Result<()> {
         with_keys(control, |keys| keys.add(&SealKey::random().to_hex())).await?;
     }
     let ring = Keyring { keys: control.secrets.ids(), created: clock::now(), ..Keyring::default() };
-    let commit = Commit::new().if_absent(key::KEYRING).put(key::KEYRING, encode(&ring)?);
+    let commit = Commit::new().if_absent(store_key::KEYRING).put(store_key::KEYRING, encode(&ring)?);
     control.cache.wait_for_revision(control.store.commit(commit).await.map_err(store_error)?).await;
     Ok(())
 }
@@ -88,8 +88,8 @@ struct Reencryptor<'a> {
 impl Reencryptor<'_> {
     fn entry(&self, key: &str, value: &[u8]) -> Result<Reencrypted> {
         match PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)) {
-            Some(key::RESOURCES) => self.parts(key, value, Record::sealed_values),
-            Some(key::ISSUED) => {
+            Some(store_key::RESOURCES) => self.parts(key, value, Record::sealed_values),
+            Some(store_key::ISSUED) => {
                 self.parts::<Issued>(key, value, |one| one.tls.iter_mut().flat_map(|tls| &mut tls.key.sealed).collect())
             }
             Some(_) => self.parts::<Arc<str>>(key, value, |whole| vec![whole]),
@@ -146,7 +146,7 @@ pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit)
             *value = fresh;
         }
     }
-    commit.guards.extend(is_sealed.then(|| cached.guard_unchanged(key::KEYRING)));
+    commit.guards.extend(is_sealed.then(|| cached.guard_unchanged(store_key::KEYRING)));
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Leadership: a key whose guard rides on every commit of the leader. A deposed leader's commits are refused by the store itself.
 
-use crate::{ControlError, world::decode};
-use api::{Name, key};
+use crate::{ControlError, state_cache::decode};
+use api::{Name, cluster::store_key};
 use serde::{Deserialize, Serialize};
 use std::sync::{
     Arc,
@@ -29,15 +29,15 @@ const GENERATIONS_PER_EPOCH: u64 = 1 << 40;
 /// Becomes the leader. A record that cannot be read is an error: generations that begin anew would be refused by every agent.
 pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlError> {
     loop {
-        let current = store.get(key::LEADER).await?;
+        let current = store.get(store_key::LEADER).await?;
         let revision = current.as_ref().map_or(0, |entry| entry.revision);
-        let former = current.map(|entry| decode::<Record>(key::LEADER, &entry.value)).transpose()?;
+        let former = current.map(|entry| decode::<Record>(store_key::LEADER, &entry.value)).transpose()?;
         let epoch = former.map_or(0, |former| former.epoch) + 1;
         let record = Record { server: server.clone(), epoch };
         let value = serde_json::to_vec(&record).unwrap_or_default().into();
         let commit = Commit {
-            guards: vec![Guard::Unchanged { key: key::LEADER.to_owned(), revision }],
-            writes: vec![Write::Put { key: key::LEADER.to_owned(), value }],
+            guards: vec![Guard::Unchanged { key: store_key::LEADER.to_owned(), revision }],
+            writes: vec![Write::Put { key: store_key::LEADER.to_owned(), value }],
         };
         match store.commit(commit).await {
             Ok(revision) => {
@@ -54,14 +54,14 @@ const SKIPPED_EPOCHS: u64 = 10_000;
 
 /// The leader's record for a restored store. Agents refuse generations below those of the leaders that came after the backup.
 pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
-    let record: Record = decode(key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
-    crate::stored::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
+    let record: Record = decode(store_key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
+    crate::store_codec::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
 }
 
 impl Leader {
     /// The guard that makes a commit the leader's.
     pub fn guard(&self) -> Guard {
-        Guard::Unchanged { key: key::LEADER.to_owned(), revision: self.revision }
+        Guard::Unchanged { key: store_key::LEADER.to_owned(), revision: self.revision }
     }
 
     /// Number of this leader. Each one that takes over has a greater number.

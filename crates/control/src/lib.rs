@@ -5,50 +5,50 @@
 
 mod access;
 pub mod admit;
+mod agent_session;
 mod agents;
+mod announce_address;
 mod backup;
-mod call;
+pub mod bootstrap;
+mod cache_sync;
 mod clock;
-mod commits;
 mod database;
 pub mod discovery;
 mod events;
-pub mod found;
+#[cfg(test)]
+mod format_compat_tests;
+mod host_ports;
 mod http;
+mod image_commit;
 mod keyring;
 mod leader;
 mod liveness;
-mod managed;
+mod managed_services;
 mod metrics;
-mod mirror;
-mod ports;
+mod propagation;
 mod proxy;
 mod reconcile;
-mod records;
-mod relay;
-#[cfg(test)]
-mod released_state;
-mod session;
-mod settled;
-mod stored;
+mod resource_records;
+mod state_cache;
+mod store_codec;
+mod sync_relay;
 mod tokens;
 mod view;
 mod volumes;
 mod webhooks;
-mod world;
 
 use base::supervise::{Scope, Signal};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 use store::Store;
 use tokio::sync::RwLock;
 use wire::{
+    encryption::Keys,
     identity::{Authority, Identity},
-    seal::Keys,
 };
 
 pub use backup::recover;
+pub use state_cache::DecodeError;
 pub use tokens::{Grant, grant};
-pub use world::DecodeError;
 
 /// What the control plane needs to know.
 pub struct Options {
@@ -74,15 +74,15 @@ pub struct Options {
 #[derive(Clone)]
 pub(crate) struct Control {
     pub store: Arc<dyn Store>,
-    pub cache: Arc<world::StateCache>,
+    pub cache: Arc<state_cache::StateCache>,
     pub events: Arc<events::Events>,
     pub agents: Arc<agents::Agents>,
     pub heartbeats: Arc<liveness::Heartbeats>,
-    pub token_usage: Arc<tokens::uses::TokenUsage>,
+    pub token_usage: Arc<tokens::usage::TokenUsage>,
     /// Held from the decision on a change until the world shows it.
     pub admission_lock: Arc<tokio::sync::Mutex<()>>,
-    pub sent_revisions: Arc<settled::SentRevisions>,
-    pub installs: Arc<http::apps::through::Installs>,
+    pub sent_revisions: Arc<propagation::SentRevisions>,
+    pub installs: Arc<http::apps::install::Installs>,
     pub transfers: Arc<http::transfers::RunningTransfers>,
     pub volumes: Arc<volumes::VolumeTracker>,
     pub authority: Arc<Authority>,
@@ -122,7 +122,7 @@ pub enum ControlError {
 pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Result<(), ControlError> {
     check_store_format(&*store).await?;
     let leader = leader::claim(&*store, &options.server).await?;
-    let cache = Arc::new(world::StateCache::default());
+    let cache = Arc::new(state_cache::StateCache::default());
     let agents = agents::Agents::new(options.identity.clone());
     let events = Arc::new(events::Events::open(&options.events));
     scope.component("events' file", Arc::clone(&events).run_writer());
@@ -154,11 +154,11 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     };
     let listener = wire::server::bind(options.listen).await.map_err(ControlError::Serve)?;
     let heartbeats = wire::heartbeat::Listener::bind(options.listen).await.map_err(ControlError::Serve)?;
-    mirror::start(&control).await?;
+    cache_sync::start(&control).await?;
     keyring::ensure_initialised(&control).await.map_err(ControlError::Serve)?;
     discovery::start(&control).await?;
     liveness::start(&control, heartbeats);
-    call::start(&control);
+    announce_address::start(&control);
     reconcile::start(&control);
     backup::schedule::start(&control);
     webhooks::start(&control);
@@ -171,15 +171,15 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
 
 /// Refuses a store whose format is newer than ours before anything is written to it.
 async fn check_store_format(store: &dyn Store) -> Result<(), ControlError> {
-    let Some(entry) = store.get(api::key::FORMAT).await? else { return Ok(()) };
-    let format: u32 = world::decode(api::key::FORMAT, &entry.value)?;
+    let Some(entry) = store.get(api::cluster::store_key::FORMAT).await? else { return Ok(()) };
+    let format: u32 = state_cache::decode(api::cluster::store_key::FORMAT, &entry.value)?;
     if format > api::FORMAT_VERSION { Err(ControlError::Newer(format)) } else { Ok(()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::key;
+    use api::cluster::store_key;
     use store::{Commit, Write};
 
     async fn store_with(key: &str, value: &'static str) -> impl Store {
@@ -192,11 +192,11 @@ mod tests {
     #[tokio::test]
     async fn a_newer_or_corrupt_store_is_rejected() {
         assert!(check_store_format(&store_with("x", "1").await).await.is_ok());
-        assert!(check_store_format(&store_with(key::FORMAT, "1").await).await.is_ok());
-        let newer = check_store_format(&store_with(key::FORMAT, "99").await).await.unwrap_err().to_string();
+        assert!(check_store_format(&store_with(store_key::FORMAT, "1").await).await.is_ok());
+        let newer = check_store_format(&store_with(store_key::FORMAT, "99").await).await.unwrap_err().to_string();
         assert!(newer.starts_with("the cluster's store has format 99, and this version knows up to 1"), "{newer}");
         let server = api::Name::parse("server", "s1").unwrap();
-        let damaged = store_with(key::LEADER, "{\"server\":").await;
+        let damaged = store_with(store_key::LEADER, "{\"server\":").await;
         assert!(matches!(leader::claim(&damaged, &server).await, Err(ControlError::Decode(_))));
         assert!(leader::claim(&store_with("x", "1").await, &server).await.is_ok());
     }

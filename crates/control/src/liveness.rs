@@ -3,13 +3,14 @@
 use crate::{Control, ControlError};
 use api::{
     Name, Timestamp,
-    event::ObjectKind,
+    cluster::{
+        event::ObjectKind,
+        server::{Liveness, ServerSpec},
+    },
     path,
-    quantity::Span,
-    server::{Liveness, ServerSpec},
+    primitives::quantity::Span,
 };
-use base::supervise::Signal;
-use base::sync::IgnorePoison as _;
+use base::{supervise::Signal, sync::IgnorePoison as _};
 use std::{collections::HashMap, io::ErrorKind, net::SocketAddr, sync::Mutex, time::Duration};
 use wire::heartbeat::{Key, Listener};
 
@@ -57,7 +58,7 @@ impl Heartbeats {
             note(signs);
             signs.beat.replace(now)
         });
-        if before.is_none_or(|before| now.since(before) >= plan::liveness::PROBE_AFTER) {
+        if before.is_none_or(|before| now.since(before) >= plan::planner::liveness::PROBE_AFTER) {
             self.server_returned.wake();
         }
     }
@@ -123,7 +124,7 @@ fn next_check_delay(control: &Control) -> Duration {
     let due = state.servers.keys().map(|name| match state.liveness(name) {
         Liveness::Alive => {
             let beat = control.heartbeats.with_contact(name, |signs| signs.beat).unwrap_or(now);
-            beat.after(plan::liveness::PROBE_AFTER).since(now).duration()
+            beat.after(plan::planner::liveness::PROBE_AFTER).since(now).duration()
         }
         Liveness::Lost => IDLE_PERIOD,
         Liveness::AgentAway | Liveness::Unknown => PERIOD,
@@ -137,7 +138,7 @@ fn update_liveness(control: &Control, started: Timestamp) {
         let now = now();
         let signs = control.heartbeats.with_contact(name, |signs| *signs);
         let current = cached.state.liveness(name);
-        let input = plan::liveness::Signals {
+        let input = plan::planner::liveness::Signals {
             now,
             started,
             last_beat: signs.beat,
@@ -146,10 +147,10 @@ fn update_liveness(control: &Control, started: Timestamp) {
             last_answer: if *name == control.server { Some(now) } else { signs.answer },
             current,
         };
-        if !signs.probing && plan::liveness::is_probe_due(input) {
+        if !signs.probing && plan::planner::liveness::is_probe_due(input) {
             probe(control, server);
         }
-        let decided = plan::liveness::decide(input);
+        let decided = plan::planner::liveness::decide(input);
         if decided != current && control.cache.set_liveness(name, decided) {
             record_event(control, name, decided, signs.beat.map(|beat| now.since(beat)));
             control.wake_planner.wake();

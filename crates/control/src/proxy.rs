@@ -3,8 +3,8 @@
 use crate::{Control, agents};
 use api::{
     ClusterState, Error, Name, Result, Target,
+    cluster::server::ServerSpec,
     plan::{Owner, Placement, Wanted},
-    server::ServerSpec,
 };
 use wire::client::Client;
 
@@ -69,9 +69,10 @@ pub fn no_container(state: &ClusterState, target: &Target) -> Error {
         return Error::not_found(format!("{name} is a job, none of whose instances is placed"))
             .hint(format!("see: roost why {name}"));
     }
-    let near = api::suggest::similar(target.name.as_str(), state.containers.keys().chain(state.jobs.keys()).map(Name::as_str));
+    let near =
+        api::error::suggest::similar(target.name.as_str(), state.containers.keys().chain(state.jobs.keys()).map(Name::as_str));
     Error::not_found(format!("no container {target}"))
-        .hint(api::suggest::did_you_mean(&near).unwrap_or_else(|| "see: roost ls".to_owned()))
+        .hint(api::error::suggest::did_you_mean(&near).unwrap_or_else(|| "see: roost ls".to_owned()))
 }
 
 /// The agent of a server.

@@ -2,11 +2,11 @@
 
 use api::{
     ClusterState, Name,
-    noun::{Record, ResourceContainer},
+    cluster::server::{Liveness, ServerSpec},
     plan::{JobPlan, Owner, Placement, Wanted},
-    quantity::Bytes,
+    primitives::quantity::Bytes,
     report::{Health, InstanceReport, Phase},
-    server::{Liveness, ServerSpec},
+    resource::{Record, ResourceContainer},
     spec::{ContainerSpec, JobSpec, PodTemplate, Power},
     view::{ContainerDetail, ContainerView, InstanceState, JobView, ServerView},
 };

@@ -1,24 +1,12 @@
 //! The composition root: the only place that knows every part. Builds the manager, the agent and the daemon that supervises them; makes
 //! this machine a server and ends it again; and starts sandboxes.
 
-mod agent;
+mod commands;
 mod config;
-mod daemon;
-mod doctor;
-mod down;
-mod endpoint;
-mod join;
 mod machine;
-mod manager;
-mod names;
-mod notify;
-mod restore;
-mod sandboxes;
-mod spoken;
-mod supervisor;
-mod up;
+mod processes;
 
-use api::{Error, Kind, Name, Result, Span, noun::NetworkType};
+use api::{Error, Kind, Name, Result, Span, resource::NetworkType};
 use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
 
 /// What a person asks of this machine.
@@ -103,30 +91,30 @@ pub enum SandboxRequest {
 /// Runs a request; its exit code when it is not an error.
 pub fn run(request: Request) -> Result<u8> {
     match request {
-        Request::Doctor => doctor::run(),
+        Request::Doctor => commands::doctor::run(),
         Request::Sandbox(request) => {
             require_root()?;
-            sandboxes::run(request)
+            commands::sandboxes::run(request)
         }
         Request::Up(request) => {
             require_root()?;
-            up::run(request)
+            commands::up::run(request)
         }
         Request::Join(request) => {
             require_root()?;
-            join::run(request)
+            commands::join::run(request)
         }
         Request::Restore(request) => {
             require_root()?;
-            restore::run(&request)
+            commands::restore::run(&request)
         }
         Request::Down => {
             require_root()?;
-            down::run()
+            commands::down::run()
         }
         Request::Leave { with_volumes } => {
             require_root()?;
-            down::leave(with_volumes)
+            commands::down::leave(with_volumes)
         }
     }
 }
@@ -142,12 +130,12 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
         "sandbox-init" => sandbox::init_main(rest),
         "sandbox-exec" => sandbox::exec_main(rest),
         "sandbox-relay" => sandbox::relay_main(rest),
-        "daemon" => into_exit_code(daemon::run()),
-        "manager" => into_exit_code(manager::run()),
-        "agent" => into_exit_code(agent::run()),
+        "daemon" => into_exit_code(processes::daemon::run()),
+        "manager" => into_exit_code(processes::manager::run()),
+        "agent" => into_exit_code(processes::agent::run()),
         api::backup::session::WORKER => into_exit_code(backup::worker::run(rest.first()?.as_ref())),
-        "wireguard" => net::wireguard::tunnel::main(&rest),
-        "endpoint-serve" => into_exit_code(endpoint::run(rest)),
+        "wireguard" => net::wireguard::userspace::main(&rest),
+        "endpoint-serve" => into_exit_code(processes::discovery_endpoint::run(rest)),
         _ => return None,
     })
 }
@@ -175,10 +163,10 @@ fn require_root() -> Result<()> {
 
 /// A talk line on standard error.
 fn print_progress(line: &str) {
-    base::out::note(&format!("✓ {line}"));
+    base::stdio::note(&format!("✓ {line}"));
 }
 
 /// What was asked for, on standard output.
 fn print_output(text: &str) -> Result<()> {
-    base::out::print(text).map_err(|error| Error::failed(format!("cannot write to standard output: {error}")))
+    base::stdio::print(text).map_err(|error| Error::failed(format!("cannot write to standard output: {error}")))
 }

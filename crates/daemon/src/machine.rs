@@ -1,6 +1,6 @@
 //! What this machine is and has.
 
-use api::{Bytes, Cpu, Error, Name, Result, name::NAME_MAX, server::ServerFacts};
+use api::{Bytes, Cpu, Error, Name, Result, cluster::server::ServerFacts, primitives::name::NAME_MAX};
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},

@@ -7,18 +7,18 @@
 
 mod command;
 mod decide;
+mod dns_names;
 mod entry;
 pub mod filter;
-mod names;
 mod state;
 
 pub use command::{
     Answer, Command, Deregistration, IndexedAnswer, KeyCommand, KeyResult, Outcome, Registration, Report, TransactionError, Verb,
 };
 pub use decide::Decision;
+pub use dns_names::{NameMatch, address_name, has_tag, lookup_name, reverse_lookup};
 pub use entry::{
     Batch, Behavior, Change, Check, Entry, Labels, Node, Origin, Pair, Probe, Request, Service, Session, Stamp, Status,
     TaggedAddress, Tls, UserEvent, Weights,
 };
-pub use names::{NameMatch, address_name, has_tag, lookup_name, reverse_lookup};
 pub use state::{Instance, Row, ServiceGroup, State, Table};

@@ -2,8 +2,10 @@
 
 use crate::{Result, image::Progress};
 use api::{
-    image::HistoryEntry,
-    registry::{HeldManifest, OciError},
+    image::{
+        HistoryEntry,
+        registry::{HeldManifest, OciError},
+    },
     view::{ArchiveFormat, LoginRequest, PullRequest, PushRequest},
 };
 use std::io::{Read, Write};

@@ -1,9 +1,11 @@
 //! Content of images on one server.
 
 use crate::Result;
-use api::image::{ConfigChange, ImageProgress, LocalImage};
-use api::stream::FileChange;
-use api::view::{BootstrapRequest, PullRequest};
+use api::{
+    image::{ConfigChange, ImageProgress, LocalImage},
+    stream::FileChange,
+    view::{BootstrapRequest, PullRequest},
+};
 use std::{io::Read, path::PathBuf};
 
 /// Gets one blob of an image from somewhere: another server, usually. The reader's content is verified by who reads it.

@@ -7,14 +7,14 @@
 //! *Invariant:* knows nothing of stores, sockets or plans.
 
 pub mod build;
+pub mod conformance;
 pub mod content;
+pub mod counters;
 pub mod fake;
 pub mod image;
-pub mod meter;
 pub mod network;
 pub mod runtime;
-pub mod shared;
-pub mod suite;
+pub mod shared_storage;
 pub mod volume;
 
 pub use build::{BuildNetworkDriver, Builder, Layers};

@@ -3,12 +3,14 @@
 use crate::Result;
 use api::{
     InstanceId,
-    dataplane::{Dataplane, PodLink},
-    mesh::{OwnKeys, Rotation},
-    reach::{ConnectivityProbe, Outcome},
+    network::{
+        connectivity::{ConnectivityProbe, Outcome},
+        dataplane::{Dataplane, PodLink},
+        mesh::{OwnKeys, Rotation},
+        wireguard::PublicKey,
+    },
     report::HeldPort,
     spec::Protocol,
-    wireguard::PublicKey,
 };
 use std::{collections::BTreeSet, path::PathBuf};
 

@@ -3,11 +3,10 @@
 use crate::{DriverError, Result, image::Upper};
 use api::{
     InstanceId, Name,
-    quantity::{Bytes, Span, Timestamp},
+    primitives::quantity::{Bytes, Span, Timestamp},
     report::InstanceStats,
-    spec::{ContainerKind, HostNamespaces, Limits, Logging, Privileges, StartDependency, Tuning},
+    spec::{ContainerKind, HostNamespaces, Limits, Logging, Privileges, StartDependency, Tuning, system::SystemRules},
     stream::ExecRequest,
-    system::SystemRules,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -322,7 +321,7 @@ pub struct PodUsage {
 }
 
 /// What can be read of a pod, and said to its programs, without changing it. Apart from [`Runtime`], since every runtime here shares it.
-pub trait Inspect: crate::meter::Meter + Send + Sync {
+pub trait Inspect: crate::counters::Meter + Send + Sync {
     /// Use of resources.
     fn stats(&self, id: InstanceId) -> Result<InstanceStats>;
 

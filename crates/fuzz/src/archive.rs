@@ -1,7 +1,7 @@
 //! Tar archives: each is walked in bounded steps, gives the same however it comes, and no name that is taken leads out of it.
 
 use image::{
-    name::{self, Role},
+    format::name::{self, Role},
     tarball::{BLOCK, Entry, Kind, TarError, Walker},
 };
 use std::{

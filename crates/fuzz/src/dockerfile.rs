@@ -1,6 +1,8 @@
 //! Dockerfiles: what is printed is read again, and planning and stepping through the stages ends.
 
-use ::recipe::{Base, Config, Dockerfile, Error, Kind, Options, Plan, Platform, StageId, StageState, instruction::Verb};
+use ::recipe::{
+    Base, Config, Dockerfile, Error, Kind, Options, Plan, Platform, StageId, StageState, dockerfile::instruction::Verb,
+};
 use std::collections::BTreeMap;
 
 /// Reads, prints, reads again; then builds as far as values go.

@@ -1,7 +1,7 @@
 //! Layers as they come over the network: whatever the compression, what is handed on stays within the limit.
 
 use image::{
-    compression::{Compression, Decoder, check_unpacked_size},
+    format::compression::{Compression, Decoder, check_unpacked_size},
     tarball::Walker,
 };
 use std::io::{self, Read};

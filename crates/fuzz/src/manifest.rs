@@ -1,6 +1,6 @@
 //! Manifests, indexes and configurations of images: what was read and is written is read as the same.
 
-use image::manifest::{self, Configuration, Document, MAX_LAYERS};
+use image::format::manifest::{self, Configuration, Document, MAX_LAYERS};
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 

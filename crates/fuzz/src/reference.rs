@@ -1,8 +1,8 @@
 //! Names of images, as people type them and as clients of the registry ask for them.
 
-use api::registry::{
-    asked::{Reference, RegistryRoute},
+use api::image::registry::{
     is_repository, is_tag,
+    route::{Reference, RegistryRoute},
 };
 
 /// Most characters of a name as people type it; with the well-known registry before it, it may be longer.

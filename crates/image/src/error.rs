@@ -2,7 +2,7 @@
 
 use api::{
     error::{printable, sanitise_message},
-    registry::{Code, OciError},
+    image::registry::{Code, OciError},
 };
 use driver::DriverError;
 use std::{io, path::Path};

@@ -1,6 +1,8 @@
 //! A sandbox as a test's own cluster.
 
-use crate::{Output, Process, RootFs, TestCommand, eventually_some, packages, place::Netns, processes};
+use crate::{
+    Output, Process, RootFs, TestCommand, debian::base_cache, eventually_some, network::netns::Netns, server::processes,
+};
 use api::{
     path,
     view::{ContainerView, JobView, ServerView},
@@ -62,7 +64,7 @@ impl Lab {
             keep_sandbox: std::env::var_os("ROOST_LAB_KEEP").is_some(),
             resolvers: Mutex::default(),
         };
-        let path = packages::path().to_string_lossy().into_owned();
+        let path = base_cache::path().to_string_lossy().into_owned();
         lab.sandbox(&[&["up", "--servers", &servers.to_string()], more].concat())
             .env("PATH", &path)
             .timeout(SANDBOX_TIMEOUT)

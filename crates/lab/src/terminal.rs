@@ -1,6 +1,6 @@
 //! A person at a terminal: a command on a pseudo-terminal of the test's own, keys, and what the screen shows.
 
-use crate::{eventually, processes};
+use crate::{eventually, server::processes};
 use base::sync::IgnorePoison as _;
 use nix::{
     pty::{Winsize, openpty},

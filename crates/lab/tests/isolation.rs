@@ -6,7 +6,7 @@
 
 use lab::{
     Lab, Output, RootFs, Vm, eventually, eventually_some,
-    frames::{Link, Station, arp, frame, icmpv6, ipv4},
+    network::frames::{Link, Station, arp, frame, icmpv6, ipv4},
 };
 use std::{net::Ipv4Addr, sync::OnceLock, time::Duration};
 

@@ -13,65 +13,44 @@
 //! *Namespaces:* sockets are opened by [`KernelNetwork::new`] in the calling thread's network namespace and stay there. `nft` and
 //! `/proc/sys` follow the thread that calls: call from threads of that same namespace.
 
-mod announced;
-mod bird;
-mod companion;
-mod connections;
-mod delegated;
-mod encrypted;
+mod bgp;
+mod build_network;
 mod error;
-mod events;
+mod firewall;
+mod identifiers;
 mod ipv6;
 mod kernel;
-mod lan;
 mod links;
-mod listeners;
-mod mesh;
-mod namespace;
-mod netlink;
-mod nfnetlink;
-mod ours;
-mod paths;
-mod plain;
+mod optional_feature;
 mod pods;
 mod ports;
-mod problems;
-mod reach;
-mod repairs;
-mod rules;
-mod segments;
-mod sysctl;
-mod table;
-mod ways;
+mod probe;
 pub mod wireguard;
-mod wires;
 
 pub use error::Error;
+pub use firewall::rules::{Ruleset, render_changes, render_whole};
+pub use pods::interfaces::host_link;
 pub use ports::ServerPorts;
-pub use reach::connected_subnets;
-pub use rules::{Ruleset, render_changes, render_whole};
-pub use wires::host_link;
+pub use probe::connected_subnets;
 
 use api::{
     InstanceId,
-    dataplane::{BRIDGE, Dataplane, PodLink, Segment},
+    network::dataplane::{BRIDGE, Dataplane, PodLink, Segment},
     spec::NetworkMode,
 };
 use base::sync::IgnorePoison as _;
-use bird::Bird;
-use companion::{FeatureActions, OptionalFeature};
+use bgp::bird::Bird;
 use error::Result;
-use events::Events;
-use namespace::ParentNamespace;
-use netlink::Netlink;
-use pods::Pods;
+use firewall::table::Table;
+use kernel::{events::Events, netlink::Netlink};
+use optional_feature::{FeatureActions, OptionalFeature};
+use pods::{Pods, namespace::ParentNamespace};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
-use table::Table;
 
 /// Our rules are written anew after so many looks if others have changed rules meanwhile; at once if our table is not there any more.
 const RULE_REWRITE_INTERVALS: u32 = 30;
@@ -130,7 +109,7 @@ pub struct KernelNetwork {
     parent_ns: ParentNamespace,
     wireguard: wireguard::WireGuard,
     bird: Bird,
-    slots: ways::Slots,
+    slots: build_network::Slots,
     state: Mutex<State>,
     /// Links of pods as they were asked for, to be put right when somebody else has changed them.
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
@@ -174,7 +153,7 @@ impl KernelNetwork {
             wireguard: wireguard::WireGuard::new(options.wireguard.clone())?,
             bird: Bird { directory: options.bird_dir.clone(), program: "bird".into() },
             options,
-            slots: ways::Slots::default(),
+            slots: build_network::Slots::default(),
             state: Mutex::new(state),
             links: Mutex::default(),
         })
@@ -261,7 +240,7 @@ impl KernelNetwork {
         let mut state = self.state();
         let generation = state.table.generation().ok();
         let known = state.problems.take().filter(|(then, _)| generation == Some(*then)).map(|(_, problems)| problems);
-        let found = || problems::find(&self.options.nft, BRIDGE, api::dataplane::VXLAN_PORT);
+        let found = || firewall::conflicts::find(&self.options.nft, BRIDGE, api::network::dataplane::VXLAN_PORT);
         let found = known.unwrap_or_else(|| found().unwrap_or_else(|error| vec![error.to_string()]));
         state.problems = generation.map(|generation| (generation, found.clone()));
         let companions =

@@ -7,7 +7,7 @@
 mod lab;
 
 use api::{
-    dataplane::{Dataplane, ExtraLink, PodLink, Segment, Uplink},
+    network::dataplane::{Dataplane, ExtraLink, PodLink, Segment, Uplink},
     spec::NetworkMode,
 };
 use driver::Network;

@@ -4,7 +4,7 @@
 
 mod lab;
 
-use api::{InstanceId, dataplane::PodLink, spec::NetworkMode};
+use api::{InstanceId, network::dataplane::PodLink, spec::NetworkMode};
 use driver::{BuildNetworkDriver, Network, Ports, build::BuildNamespace};
 use lab::{Lab, dataplane, pod, query, reply_with_peer, route};
 use std::{

@@ -5,9 +5,9 @@
 
 use api::{
     Bytes, ClusterState, Cpu, Name, Span, Timestamp,
+    cluster::server::{Liveness, ServerFacts, ServerSpec},
     plan::JobPlan,
     report::{Health, InstanceReport, Phase, Report, ServerUsage},
-    server::{Liveness, ServerFacts, ServerSpec},
     spec::{ClusterSpec, ContainerTemplate, ImageRef, JobSpec, Limits, PlacementRules, PodTemplate, Strategy, UpdateRules},
 };
 use criterion::{

@@ -7,82 +7,50 @@
 //! [`propose`] is the one door for changes. [`names`], [`routes`] and [`assignment`] cut what servers are told out of a
 //! finished plan. [`why`] explains it. [`check`] reads it with other eyes and shares no code with the rest.
 
-mod address;
-mod assignment;
 pub mod backup;
-mod certificates;
-mod chain;
-mod check;
-mod container;
-mod copies;
-pub mod data;
-mod fleet;
-pub mod follow;
-mod given;
-mod ipv6;
-mod job;
-mod lan;
-mod lease;
-pub mod liveness;
-mod look;
-mod mesh;
-mod names;
-mod noun;
-mod order;
-mod ports;
-mod proposal;
-mod propose;
-mod readdress;
-mod renewal;
-pub mod rotation;
-mod routes;
+mod explain;
+pub mod network;
+pub mod planner;
+mod resource;
 mod schedule;
-mod services;
-pub mod shared;
-mod subnet;
-mod template;
-mod vip;
-pub mod volume;
-mod ways;
-mod why;
-mod withdrawal;
-mod workload;
+pub mod storage;
+pub mod workload;
 
 #[cfg(test)]
 mod tests;
 
-pub use assignment::{assignment, assignments, has_all_reports};
-pub use certificates::{acme_hosts, order_due};
-pub use chain::{ChainBuilder, ProbeResults};
-pub use check::check;
-pub use copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
-pub use given::{missing_resource, resource_users};
-pub use ipv6::ipv6_addresses;
-pub use lease::validate_attachments;
-pub use mesh::{Origin, detect_nat};
-pub use names::{address, name_table};
-pub use noun::backends::missing::{MissingBackend, missing_backend};
-pub use noun::{
-    Expansion, ExpansionInputs, admit_record,
-    backends::{backend_services, proxy_for_container},
-    builtin,
-    db::{advance_upgrade, database_validation_files, upgrade_helper},
-    db_clients::database_allowing,
+pub use explain::path_check::{PathCheck, path_checks};
+pub use explain::service_chain::{ChainBuilder, ProbeResults};
+pub use explain::why::{remedy, why};
+pub use network::dns_names::{address, name_table};
+pub use network::ipv6::ipv6_addresses;
+pub use network::job_vip::virtual_address;
+pub use network::lease::validate_attachments;
+pub use network::mesh::{Origin, detect_nat};
+pub use network::published_ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};
+pub use network::routes::routes;
+pub use network::services::{Offering, RunningOffer, check_state, offerings, services};
+pub use network::subnet::next_subnet;
+pub use planner::assignment::{assignment, assignments, has_all_reports};
+pub use planner::checker::check;
+pub use planner::proposal::{Note, Proposal, apply};
+pub use planner::propose::propose;
+pub use resource::proxy::backends::missing::{MissingBackend, missing_backend};
+pub use resource::proxy::certificates::{acme_hosts, order_due};
+pub use resource::{
+    Expansion, ExpansionInputs, admit_record, builtin,
+    db::{advance_upgrade, clients::database_allowing, database_validation_files, upgrade_helper},
     expand, expand_record, expansion_inputs,
-    first::set_default_network,
-    instances::{renames, with_renames},
+    network::default_bgp::set_default_network,
+    proxy::{
+        backends::{backend_services, proxy_for_container},
+        instances::{renames, with_renames},
+    },
 };
-pub use order::{dependants, dependency_cycle, is_stuck};
-pub use ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};
-pub use proposal::{Note, Proposal, apply};
-pub use propose::propose;
-pub use routes::routes;
 pub use schedule::platform::{check_platform, runs_image};
-pub use services::{Offering, RunningOffer, check_state, offerings, services};
-pub use subnet::next_subnet;
-pub use template::{effective_revision, template_digest, template_of};
-pub use vip::virtual_address;
-pub use ways::{PathCheck, path_checks};
-pub use why::{remedy, why};
-pub use withdrawal::{Withdrawal, withdrawals};
+pub use storage::image_copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
 pub use workload::PortScope;
+pub use workload::projected_files::{missing_resource, resource_users};
+pub use workload::start_order::{dependants, dependency_cycle, is_stuck};
+pub use workload::template::{effective_revision, template_digest, template_of};
+pub use workload::withdrawal::{Withdrawal, withdrawals};

@@ -1,6 +1,6 @@
 //! What a step does, with everything known: what an executor carries out.
 
-use crate::{instruction::Network, mode::Mode, mount::Sharing, plan::StageId};
+use crate::{dockerfile::instruction::Network, parse::mount::Sharing, plan::StageId, value::mode::Mode};
 use serde::{Deserialize, Serialize};
 
 /// What a step does.
@@ -162,16 +162,16 @@ impl Source {
     /// `**` reaches over slashes, and directories are kept.
     pub fn matches(&self, path: &str) -> bool {
         let pattern = if self.keep_below.is_some() {
-            crate::glob::Pattern::parse_recursive(&self.path)
+            crate::paths::glob::Pattern::parse_recursive(&self.path)
         } else {
-            crate::glob::Pattern::parse_flat(&self.path)
+            crate::paths::glob::Pattern::parse_flat(&self.path)
         };
         pattern.is_ok_and(|pattern| pattern.matches(path))
     }
 
     /// Whether it may mean several paths, or none, without that being wrong.
     pub fn is_pattern(&self) -> bool {
-        crate::glob::is_pattern(&self.path)
+        crate::paths::glob::is_pattern(&self.path)
     }
 }
 

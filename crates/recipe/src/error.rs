@@ -1,6 +1,6 @@
 //! What can be wrong with a file, one sentence each: where, what, and what would be right.
 
-use crate::kind::Kind;
+use crate::dockerfile::language::Kind;
 use std::fmt;
 use thiserror::Error as ThisError;
 

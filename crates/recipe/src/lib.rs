@@ -62,44 +62,34 @@
 //! Limits Docker does not have: bytes of a file, stages, instructions, variables, and what texts may expand to.
 
 mod config;
-mod dockerfile;
-mod duration;
+pub mod dockerfile;
 pub mod effect;
 pub mod error;
+mod evaluate;
 pub mod expand;
 pub mod flockport;
-pub mod glob;
-mod ignore;
-pub mod instruction;
-mod kind;
-mod mode;
-mod mount;
+mod lexer;
 mod parse;
-mod path;
+pub mod paths;
 mod plan;
-mod platform;
-mod port;
-mod print;
-mod signal;
-mod state;
 mod suggest;
-mod text;
+mod value;
 
 pub use config::{Config, Health};
+pub use dockerfile::instruction::Instruction;
+pub use dockerfile::language::Kind;
 pub use dockerfile::{Dockerfile, Section, parse};
 pub use effect::Effect;
 pub use error::{Error, Location, Problem};
+pub use evaluate::StageState;
 pub use flockport::{Recipe, Service, parse_recipe, read};
-pub use ignore::Ignore;
-pub use instruction::Instruction;
-pub use kind::Kind;
-pub use mode::Mode;
-pub use mount::Sharing;
+pub use lexer::heredoc::Heredoc;
 pub use parse::from::FromInstruction;
+pub use parse::mount::Sharing;
+pub use paths::dockerignore::Ignore;
 pub use plan::{Base, Options, Plan, Stage, StageId};
-pub use platform::Platform;
-pub use state::StageState;
-pub use text::heredoc::Heredoc;
+pub use value::mode::Mode;
+pub use value::platform::Platform;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The hint that follows the error about an unknown word.
 
-use api::suggest::nearest;
+use api::error::suggest::nearest;
 
 /// Suggests the closest option, as in `: did you mean RUN?`. If none is close, lists all options after the words in `what`.
 pub fn hint(word: &str, what: &str, options: &[&str]) -> String {

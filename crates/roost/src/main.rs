@@ -4,8 +4,8 @@ use cli::{HostCommand, Invocation, SandboxVerb};
 use daemon::{Join, Request, SandboxRequest, Up};
 use std::{ffi::OsString, process::ExitCode};
 
+mod manpages;
 mod nss;
-mod paper;
 
 fn main() -> ExitCode {
     nss::use_builtin_services();
@@ -19,8 +19,8 @@ fn main() -> ExitCode {
     match cli::parse(args) {
         Err(said) => said,
         Ok(Invocation::Client(command)) => run_client(cli::run(command)),
-        Ok(Invocation::Host(HostCommand::Completion { shell })) => paper::print_completion(&shell),
-        Ok(Invocation::Host(HostCommand::Man { folder })) => paper::write_man_pages(&folder),
+        Ok(Invocation::Host(HostCommand::Completion { shell })) => manpages::print_completion(&shell),
+        Ok(Invocation::Host(HostCommand::Man { folder })) => manpages::write_man_pages(&folder),
         Ok(Invocation::Host(command)) => match to_request(command).and_then(daemon::run) {
             Ok(code) => ExitCode::from(code),
             Err(error) => cli::fail(&error),

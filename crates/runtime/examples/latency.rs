@@ -5,7 +5,7 @@
 
 use api::{
     InstanceId, Name,
-    quantity::Span,
+    primitives::quantity::Span,
     spec::{ContainerKind, Limits},
 };
 use driver::{
@@ -124,7 +124,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
             journal: Vec::new(),
-            system: api::system::SystemRules::default(),
+            system: api::spec::system::SystemRules::default(),
         }],
     })
 }

@@ -7,50 +7,23 @@
 //! `remove`; mounts of a root exist only in the container's own mount namespace and end with its last process; an exit is
 //! on disk before anybody can see that the pod has ended.
 
-mod bounds;
-mod caps;
 mod cgroup;
-mod contact;
-mod create;
-mod described;
-mod devices;
-mod disks;
+mod container;
 mod engine;
-mod enter;
 mod error;
 mod exec;
-mod exec_helper;
-mod exec_order;
-mod fds;
-mod fence;
-mod group;
-mod idmap;
-mod init;
-mod inspect;
-mod keep;
-mod launch;
-mod limits;
+mod fencing;
 mod lxc;
-mod mount_points;
 mod oci;
-mod orphans;
 mod paths;
-mod process;
-mod program;
 mod record;
 mod rootfs;
-mod seccomp;
+mod security;
 pub mod shim;
-mod shortage;
-mod spec;
-mod subpath;
 mod sys;
-mod tuning;
-mod user;
-mod watcher;
 
+pub use engine::inspect::Inspector;
 pub use error::{Error, Result};
-pub use inspect::Inspector;
 pub use lxc::Lxc;
 pub use oci::Oci;
 

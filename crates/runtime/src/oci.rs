@@ -3,7 +3,7 @@
 use crate::{Error, Options, Result, engine::Engine, exec};
 use api::{
     InstanceId, Name,
-    quantity::Span,
+    primitives::quantity::Span,
     spec::{ContainerKind, Limits},
     stream::ExecRequest,
 };

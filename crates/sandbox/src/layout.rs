@@ -57,7 +57,7 @@ pub struct Layout {
 impl Layout {
     /// The layout of a sandbox of this name, if it is a name.
     pub fn new(name: &str, base: &Path) -> Result<Self> {
-        api::name::Name::parse("sandbox", name).map_err(SandboxError::Name)?;
+        api::primitives::name::Name::parse("sandbox", name).map_err(SandboxError::Name)?;
         let base = std::path::absolute(base).map_err(SandboxError::io(format!("find {}", base.display())))?;
         let dir = base.join(name);
         Ok(Self { name: name.to_owned(), cgroup: cgroup_name(name, &base), base, dir })

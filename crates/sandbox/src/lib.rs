@@ -13,28 +13,21 @@
 //! `sandbox-exec` and `sandbox-relay`, before it starts any thread.
 
 mod cgroup;
-mod create;
-mod down;
+mod daemon;
 mod error;
-mod exec;
-mod faults;
-mod init;
 mod layout;
-mod mounts;
+mod lifecycle;
 mod network;
-mod offload;
-mod power;
 mod process;
-mod relay;
-mod spawn;
+mod server;
 mod state;
 
-pub use create::Sandbox;
 pub use error::{Result, SandboxError};
-pub use exec::exec_main;
-pub use init::init_main;
 pub use layout::{MAX_SERVERS, Options};
-pub use relay::relay_main;
+pub use lifecycle::create::Sandbox;
+pub use network::relay::relay_main;
+pub use server::exec::exec_main;
+pub use server::init::init_main;
 pub use state::{Info, ServerInfo, ServerState};
 
 /// The pseudo server that is not in the cluster: the machine's own mounts and processes, with a network of only the underlay.

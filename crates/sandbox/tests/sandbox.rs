@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside of test functions")]
 
-mod bed;
 mod frozen;
+mod test_bed;
 
-use bed::{TestBed, argv, eventually, in_namespaces, namespaces, pings, run, stdout_of, uptime_ticks};
 use sandbox::{OUTSIDE, Sandbox, SandboxError, ServerState};
 use std::{fs, io::Write, os::unix::process::ExitStatusExt, process::Stdio, time::Duration};
+use test_bed::{TestBed, argv, eventually, in_namespaces, namespaces, pings, run, stdout_of, uptime_ticks};
 
 fn server_states(bed: &TestBed) -> Vec<ServerState> {
     let listed = Sandbox::list(&bed.options.base_dir).unwrap();

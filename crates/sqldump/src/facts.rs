@@ -1,6 +1,6 @@
 //! What an instance supports, as its own catalogs report it.
 
-use api::noun::db::Engine;
+use api::resource::db::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Names by kind, such as the instance's collations, settings and accounts.

@@ -21,7 +21,7 @@ mod tests;
 pub use facts::InstanceFacts;
 pub use locale::Locale;
 
-use api::{Error, Result, noun::db::Engine};
+use api::{Error, Result, resource::db::Engine};
 use source::Source;
 use std::io::{self, Read, Write};
 

@@ -1,7 +1,7 @@
 //! The locale and encoding that a user chooses for a new database.
 
 use crate::{InstanceFacts, mysql::collation};
-use api::{Error, Result, noun::db::Engine};
+use api::{Error, Result, resource::db::Engine};
 
 /// A locale (for MariaDB, a collation) and an encoding (a character set). Each may be left to its default.
 pub struct Locale<'a> {

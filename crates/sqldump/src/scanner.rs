@@ -5,7 +5,7 @@ use crate::{
     source::BOM,
     statement::{Kind, Statement, Token},
 };
-use api::{Error, Result, noun::db::Engine};
+use api::{Error, Result, resource::db::Engine};
 use std::io::Read;
 
 /// Maximum size of a statement, in bytes. Neither engine accepts a larger one.

@@ -3,7 +3,7 @@
 //! The first database with content is chosen provisionally. A later one with the wanted name replaces it.
 
 use crate::Target;
-use api::{Error, Result, noun::db::Engine};
+use api::{Error, Result, resource::db::Engine};
 use std::collections::BTreeSet;
 
 /// Maximum number of names in a message.

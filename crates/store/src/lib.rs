@@ -10,13 +10,13 @@
 //!
 //! *Invariant:* knows keys and bytes, nothing of what they mean. Values are never interpreted, and never logged.
 
+mod change_log;
 mod commit;
+pub mod conformance;
 pub mod embedded;
 mod error;
-mod log;
 pub mod memory;
 mod revision;
-pub mod suite;
 mod watch;
 
 pub use commit::{Commit, Entry, Guard, MAX_COMMIT_BYTES, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES, Write};

@@ -2,8 +2,8 @@
 
 use crate::{
     BoxFuture, Commit, Entry, Result, Revision, Store, Watch,
+    change_log::{Change, ChangeLog},
     commit::Prepared,
-    log::{Change, ChangeLog},
     watch::Source,
 };
 use base::sync::IgnorePoison as _;

@@ -2,7 +2,7 @@
 
 use crate::{
     BoxFuture, Entry, Result, Revision, StoreError,
-    log::{Change, ChangeLog, NextChange},
+    change_log::{Change, ChangeLog, NextChange},
 };
 use std::sync::{Arc, Weak};
 use tokio::sync::watch::Receiver;

@@ -21,14 +21,14 @@ impl TempStore {
 
 #[tokio::test]
 async fn memory_keeps_the_contract() {
-    store::suite::run(async || Box::new(Memory::new()) as Box<dyn Store>).await;
+    store::conformance::run(async || Box::new(Memory::new()) as Box<dyn Store>).await;
 }
 
 #[tokio::test]
 async fn embedded_keeps_the_contract() {
     let directory = tempfile::tempdir().unwrap();
     let made = std::cell::Cell::new(0);
-    store::suite::run(async || {
+    store::conformance::run(async || {
         made.set(made.get() + 1);
         Box::new(Embedded::open(&directory.path().join(made.get().to_string())).unwrap()) as Box<dyn Store>
     })

@@ -2,9 +2,9 @@
 
 use crate::{
     Time,
-    attributes::{self, IdMap},
     sparse::{self, PieceReader},
     write::{Archive, Meta},
+    xattrs::{self, IdMap},
 };
 use nix::{
     dir::Dir,
@@ -143,7 +143,7 @@ impl<'a, W: Write> Packer<'a, W> {
             let stat = fstat(&opened).map_err(location.with_path())?;
             let mut meta = self.meta(location, &stat);
             meta.path = if meta.path.is_empty() { b"./".to_vec() } else { [&meta.path[..], b"/"].concat() };
-            meta.xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
+            meta.xattrs = xattrs::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
             self.out.write_entry(EntryType::Directory, &meta)?;
         }
         self.add_children(opened.as_fd(), &location.label, location.depth + 1)
@@ -169,7 +169,7 @@ impl<'a, W: Write> Packer<'a, W> {
             return Ok(());
         }
         self.record_inode(location, &stat);
-        let xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
+        let xattrs = xattrs::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
         let meta = Meta { xattrs, ..self.meta(location, &stat) };
         let (file, size) = (File::from(opened), u64::try_from(stat.st_size).unwrap_or_default());
         let written = match sparse::pieces(&file, size).map_err(location.with_path())? {
@@ -209,8 +209,8 @@ impl<'a, W: Write> Packer<'a, W> {
         Meta {
             path: location.label.as_os_str().as_bytes().to_vec(),
             mode: stat.st_mode & 0o7777,
-            uid: attributes::container_id(stat.st_uid, self.options.ids),
-            gid: attributes::container_id(stat.st_gid, self.options.ids),
+            uid: xattrs::container_id(stat.st_uid, self.options.ids),
+            gid: xattrs::container_id(stat.st_gid, self.options.ids),
             mtime: Time { seconds: stat.st_mtime, nanos },
             ..Meta::default()
         }

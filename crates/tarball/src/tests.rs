@@ -1,9 +1,9 @@
 //! Trees there and back.
 
 use crate::{
-    attributes,
     pack::{Inclusion, Options, Packer},
     unpack::{Destination, UnpackError, unpack},
+    xattrs,
 };
 use nix::{
     fcntl::{OFlag, open},
@@ -69,7 +69,7 @@ fn a_tree_survives_a_round_trip() {
     let disk = File::create(at("in/disk")).unwrap();
     disk.set_len(200 << 20).unwrap();
     disk.write_at(b"middle", 100 << 20).unwrap();
-    attributes::write(disk.as_fd(), b"user.note", b"kept").unwrap();
+    xattrs::write(disk.as_fd(), b"user.note", b"kept").unwrap();
     disk.set_modified(SystemTime::UNIX_EPOCH + Duration::new(1_000_000_000, 123_456_789)).unwrap();
     fs::write(at("in/shut/file"), "x").unwrap();
     fs::set_permissions(at("in/shut"), fs::Permissions::from_mode(0o511)).unwrap();
@@ -94,7 +94,7 @@ fn a_tree_survives_a_round_trip() {
     let mut middle = [0; 6];
     disk.read_exact_at(&mut middle, 100 << 20).unwrap();
     assert_eq!(&middle, b"middle");
-    assert_eq!(attributes::read(disk.as_fd(), None).unwrap().xattrs, [(b"user.note".to_vec(), b"kept".to_vec())]);
+    assert_eq!(xattrs::read(disk.as_fd(), None).unwrap().xattrs, [(b"user.note".to_vec(), b"kept".to_vec())]);
     assert_eq!(fs::metadata(came.join("shut")).unwrap().mode() & 0o7777, 0o511);
     assert_eq!(fs::read(came.join("shut/file")).unwrap(), b"x");
 }

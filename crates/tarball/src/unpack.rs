@@ -1,7 +1,7 @@
 //! An archive as files. Each appears whole or not at all: until then, what had its name stays, so that an archive which is cut off
 //! costs nothing that was there.
 
-use crate::{Entry, Kind, TarError, Walker, attributes};
+use crate::{Entry, Kind, TarError, Walker, xattrs};
 use nix::{
     errno::Errno,
     fcntl::{AT_FDCWD, AtFlags, OFlag, openat, renameat},
@@ -129,7 +129,7 @@ impl Unpacker<'_> {
         if path.components().any(|part| part == Component::ParentDir) {
             return Err(UnpackError::Refused(format!("{:?}, which leads out of its directory", path.display().to_string())));
         }
-        Ok(self.destination.map_path(base::root::relative(path)).filter(|path| !path.as_os_str().is_empty()))
+        Ok(self.destination.map_path(base::rooted_dir::relative(path)).filter(|path| !path.as_os_str().is_empty()))
     }
 
     fn unpack_entry(&mut self, path: &Path, entry: &Entry, data: &mut impl Read) -> Result<(), UnpackError> {
@@ -187,7 +187,7 @@ impl Unpacker<'_> {
         let first = self.destination.map_id(0);
         let xattrs = match first {
             Some(first) => {
-                entry.xattrs.iter().map(|(name, value)| (name.clone(), attributes::map_to_host(name, value, first))).collect()
+                entry.xattrs.iter().map(|(name, value)| (name.clone(), xattrs::map_to_host(name, value, first))).collect()
             }
             None => entry.xattrs.iter().filter(|(name, _)| name.starts_with(b"user.")).cloned().collect(),
         };
@@ -271,7 +271,7 @@ impl FileMeta {
         }
         fchmod(file, self.mode)?;
         for (name, value) in &self.xattrs {
-            attributes::write(file, name, value)?;
+            xattrs::write(file, name, value)?;
         }
         futimens(file, &self.modified, &self.modified)
     }

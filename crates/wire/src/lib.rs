@@ -4,25 +4,18 @@
 //! *Invariant:* nothing here knows what a request means. Every queue, wait and message has a named limit, and every error
 //! is an [`api::Error`] that a person can read.
 
-pub mod acme;
+pub mod certificates;
 pub mod client;
-pub mod database_ca;
-pub mod dialogue;
-pub mod exec;
-pub mod frames;
+mod connection;
+pub mod encryption;
+pub mod framing;
 pub mod heartbeat;
 pub mod identity;
+pub mod join_token;
 pub mod metrics;
-pub mod seal;
 pub mod server;
-pub mod site;
-pub mod token;
-pub mod web;
+pub mod web_request;
 pub mod webhook;
 
-mod io;
-mod tcp;
-mod tls;
-
+pub use connection::io::Upgraded;
 pub use identity::authority;
-pub use io::Upgraded;

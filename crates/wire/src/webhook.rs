@@ -1,9 +1,9 @@
 //! Sends one message to a webhook, signed as Standard Webhooks 1.0 says. Errors never contain the URL or the answer's body.
 
-use crate::{seal::Keys, web};
+use crate::{encryption::Keys, web_request};
 use api::{
     Error, Result,
-    noun::{Secret, Webhook},
+    resource::{Secret, Webhook},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{StatusCode, header};
@@ -60,7 +60,7 @@ impl Receiver {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", self.signature(id, seconds, &body));
-        let answer = request.body(body).send().await.map_err(|error| web::root_cause(&error.without_url()))?;
+        let answer = request.body(body).send().await.map_err(|error| web_request::root_cause(&error.without_url()))?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
@@ -80,6 +80,6 @@ fn client() -> Result<&'static reqwest::Client, String> {
     if let Some(client) = CLIENT.get() {
         return Ok(client);
     }
-    let made = web::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build();
-    made.map(|made| CLIENT.get_or_init(|| made)).map_err(|error| web::root_cause(&error))
+    let made = web_request::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build();
+    made.map(|made| CLIENT.get_or_init(|| made)).map_err(|error| web_request::root_cause(&error))
 }

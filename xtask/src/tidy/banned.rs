@@ -2,8 +2,8 @@
 
 use super::{
     Finding,
-    house::Workspace,
     source::{Source, is_for_tests},
+    workspace::Workspace,
 };
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::{

@@ -6,7 +6,7 @@
 
 use super::{
     Finding,
-    house::{Package, Workspace},
+    workspace::{Package, Workspace},
 };
 use std::collections::{BTreeMap, BTreeSet};
 use toml::{Table, Value};

@@ -2,8 +2,8 @@
 
 use super::{
     Finding,
-    house::{Package, Workspace},
     source::is_for_tests,
+    workspace::{Package, Workspace},
 };
 use std::{
     collections::BTreeMap,

@@ -2,9 +2,9 @@
 
 use super::{
     Finding,
-    house::Workspace,
     source::{Source, is_for_tests},
     stats::{Size, Stats},
+    workspace::Workspace,
 };
 use syn::{
     FnArg, ImplItemFn, ItemFn, ItemImpl, ItemMod, ItemTrait, Signature, TraitItem, TraitItemFn,

@@ -1,7 +1,7 @@
 //! Copies data while its writers run, and freezes them only for what has changed meanwhile.
 
 use super::{Session, attach_volume, blocking, hooks, own_files};
-use crate::{hold::Hold, inner::AgentContext};
+use crate::{engine::context::AgentContext, pod::hold::Hold};
 use api::{
     Error, InstanceId, Result,
     backup::{

@@ -2,7 +2,7 @@
 //! even if the backup fails, the manager goes away or the agent is killed.
 
 use super::failed;
-use crate::{exec, inner::AgentContext};
+use crate::{engine::context::AgentContext, pod::exec};
 use api::{
     Error, InstanceId, Name, Result, Span,
     backup::session::{Capture, Writer},

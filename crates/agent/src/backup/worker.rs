@@ -7,7 +7,7 @@ use api::{
 use serde_json::Value;
 use std::{path::Path, process::Stdio};
 use tokio::process::{Child, Command};
-use wire::dialogue::{self, Incoming, Outgoing};
+use wire::framing::json_channel::{self, Incoming, Outgoing};
 
 pub struct Worker {
     _child: Child,
@@ -26,7 +26,7 @@ impl Worker {
         command.arg0("roost").arg(WORKER).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| Error::failed(format!("cannot start a backup worker: {error}")))?;
         let (from, to) = child.stdout.take().zip(child.stdin.take()).ok_or_else(|| worker_exited(()))?;
-        let (replies, mut tasks) = dialogue::split(tokio::io::join(from, to));
+        let (replies, mut tasks) = json_channel::split(tokio::io::join(from, to));
         tasks.send(access).await.map_err(worker_exited)?;
         Ok(Self { _child: child, replies, tasks })
     }

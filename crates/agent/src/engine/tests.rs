@@ -3,13 +3,13 @@
 use super::*;
 use crate::testing::{
     self,
-    bed::{Agent, POD_ID, TestBed, assignment_with, config},
+    test_bed::{Agent, POD_ID, TestBed, assignment_with, config},
 };
 use api::{
     assignment::{NameTable, PodAssignment, ProjectedContent, ProjectedText},
     image::ImageConfig,
     plan::Wanted,
-    quantity::{Span, Timestamp},
+    primitives::quantity::{Span, Timestamp},
     report::{Health, InstanceReport, Phase},
     spec::{
         Condition, ContainerTemplate, HealthCheck, Limits, OnChange, PodTemplate, Power, Probe, Probes, ProjectedFile, Restart,

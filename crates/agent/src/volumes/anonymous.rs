@@ -4,10 +4,13 @@
 //! the instance is started again or removed.
 
 use super::{
-    copies::{PodContainer, copy_from_pod},
     prepare_volume,
+    volumes_from::{PodContainer, copy_from_pod},
 };
-use crate::{archive, inner::AgentContext, state::State};
+use crate::{
+    engine::{context::AgentContext, state::State},
+    files::archive,
+};
 use api::{
     InstanceId,
     spec::{ContainerTemplate, Mount},

@@ -1,11 +1,11 @@
 //! What backups need of volumes. Everything here blocks.
 
 use super::{
-    disk::{VolumeStore, volume_error},
-    life,
-    quiet::VolumeLock,
+    lifecycle,
+    locks::VolumeLock,
+    store::{VolumeStore, volume_error},
 };
-use crate::inner::AgentContext;
+use crate::engine::context::AgentContext;
 use api::{Result, volume::Storage};
 use std::{
     fs, io,
@@ -39,6 +39,6 @@ pub fn install(ctx: &Arc<AgentContext>, name: &str, recorded: Option<Storage>, f
         LocalCopy::new(from, tree)?.round()
     };
     VolumeLock::volume(ctx, name)
-        .and_then(|_claim| life::build(ctx, &disk(ctx, name, recorded)?, fill))
+        .and_then(|_claim| lifecycle::build(ctx, &disk(ctx, name, recorded)?, fill))
         .map_err(volume_error(ctx, name))
 }

@@ -1,10 +1,13 @@
 //! Renews the leases of the volumes that this server holds, and makes promises about those that it has a copy of. The rules are in
 //! [`api::volume::lease`]. Each deadline goes into a file, which the shims of the volume's pods read.
 
-use crate::{gate, inner::AgentContext, state::State};
+use crate::{
+    engine::{context::AgentContext, state::State},
+    volumes::gate,
+};
 use api::{
     Name, Span, path,
-    volume::{AssignedVolume, Role, lease, order::Epochs},
+    volume::{AssignedVolume, Role, agent_request::Epochs, lease},
 };
 use futures_util::future::join_all;
 use http::Method;

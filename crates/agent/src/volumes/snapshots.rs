@@ -1,21 +1,21 @@
 //! Snapshots of volumes: taken while their pods are frozen, restored while they are stopped. Everything here blocks.
 
 use super::{
-    disk::{self, SNAPSHOTS, VolumeStore, volume_error},
-    life,
-    quiet::{Quiesced, VolumeLock},
+    lifecycle,
+    locks::{Quiesced, VolumeLock},
+    store::{self, SNAPSHOTS, VolumeStore, volume_error},
 };
-use crate::inner::AgentContext;
+use crate::engine::context::AgentContext;
 use api::{
     Error, Result, Span, Timestamp,
-    volume::{Schedule, VolumeSnapshot, order::Snapshots},
+    volume::{Schedule, VolumeSnapshot, agent_request::Snapshots},
 };
 use std::{io, sync::Arc};
 
 /// Claims and opens the volumes of an order for some work.
 fn with_volumes<T>(ctx: &AgentContext, order: &Snapshots, work: impl FnOnce(&[VolumeStore]) -> io::Result<T>) -> Result<T> {
     let done = (|| {
-        disk::validate_name(&order.name)?;
+        store::validate_name(&order.name)?;
         let _claims = order.volumes.iter().map(|name| VolumeLock::volume(ctx, name)).collect::<io::Result<Vec<_>>>()?;
         work(&order.volumes.iter().map(|name| VolumeStore::open(ctx, name)).collect::<io::Result<Vec<_>>>()?)
     })();
@@ -61,7 +61,7 @@ fn capture<T>(
     }
     copiers.iter_mut().try_for_each(|copier| copier.prepare())?;
     let quiet = Quiesced::freeze(ctx, disks.iter().map(|disk| disk.location.name.clone()).collect())?;
-    let info = info(disk::now());
+    let info = info(store::now());
     copiers.iter_mut().try_for_each(|copier| copier.capture())?;
     let result = meanwhile()?;
     drop(quiet);
@@ -79,7 +79,7 @@ pub fn restore(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
             disk.copy(&snapshot, &work.data)?;
             works.push(work);
         }
-        life::replace(ctx, &works)
+        lifecycle::replace(ctx, &works)
     })
 }
 
@@ -96,7 +96,7 @@ pub fn delete(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
 /// Deletes what has expired, which makes room, and then takes the snapshot that is due. Returns the time until there is more to do.
 pub(super) fn rotate(ctx: &Arc<AgentContext>, name: &str, schedule: Option<Schedule>) -> io::Result<Option<Span>> {
     let disk = VolumeStore::open(ctx, name)?;
-    let next = |disk: &VolumeStore| next_task(&disk.list(SNAPSHOTS), schedule, disk::now());
+    let next = |disk: &VolumeStore| next_task(&disk.list(SNAPSHOTS), schedule, store::now());
     if next(&disk).is_some_and(|(left, _)| left == Span(0)) {
         let _claim = VolumeLock::volume(ctx, name)?;
         match next(&disk) {

@@ -1,7 +1,7 @@
 //! Processor architectures of images and servers, matched by the rules of containerd's `platforms` package (`Normalize` and `Only`).
 
 use super::ImageConfig;
-use crate::server::ServerFacts;
+use crate::cluster::server::ServerFacts;
 use std::fmt;
 
 /// The oldest 32-bit ARM variant that newer processors run.

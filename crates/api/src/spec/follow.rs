@@ -1,6 +1,6 @@
 //! How a job follows its image's tag.
 
-use crate::quantity::Span;
+use crate::primitives::quantity::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

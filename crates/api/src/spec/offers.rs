@@ -2,7 +2,7 @@
 //! while instances run.
 
 use super::{HealthCheck, Probe, invalid_tags, is_default};
-use crate::{Error, Name, Result, quantity::Span};
+use crate::{Error, Name, Result, primitives::quantity::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

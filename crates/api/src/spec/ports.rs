@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn only_ephemeral_udp_ports_are_left_out_of_a_range() {
         let all = |protocol| PortRange::new(1, 65535, protocol);
-        assert!(!all(Protocol::Udp).is_blocked_by(crate::wireguard::PORT, Protocol::Udp));
+        assert!(!all(Protocol::Udp).is_blocked_by(crate::network::wireguard::PORT, Protocol::Udp));
         assert!(all(Protocol::Udp).is_blocked_by(4789, Protocol::Udp));
         assert!(all(Protocol::Tcp).is_blocked_by(51820, Protocol::Tcp));
         assert!(!all(Protocol::Tcp).is_blocked_by(4789, Protocol::Udp));

@@ -5,9 +5,11 @@ use super::{
     Privileges, Probe, Probes, ProjectedFile, PublishedPort, StartDependency, Tuning, is_default,
 };
 use crate::{
-    name::Name,
-    quantity::{Bytes, Cpu, Span},
-    system::SystemRules,
+    primitives::{
+        name::Name,
+        quantity::{Bytes, Cpu, Span},
+    },
+    spec::system::SystemRules,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,9 @@
 //! What is asked for of images: pulls and pushes, logins, base systems, and what is made of containers.
 
-use crate::{name::Name, quantity::Bytes, registry::outside::RegistryConnection};
+use crate::{
+    image::registry::external::RegistryConnection,
+    primitives::{name::Name, quantity::Bytes},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,10 @@
 //! Requests that make and change jobs.
 
 use super::ChangeSummary;
-use crate::{name::Name, quantity::Span, spec::PodTemplate};
+use crate::{
+    primitives::{name::Name, quantity::Span},
+    spec::PodTemplate,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

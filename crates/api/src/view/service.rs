@@ -1,6 +1,10 @@
 //! Services and checks as people see them.
 
-use crate::{name::Name, quantity::Span, report::CheckState, spec::Probe};
+use crate::{
+    primitives::{name::Name, quantity::Span},
+    report::CheckState,
+    spec::Probe,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

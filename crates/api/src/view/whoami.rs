@@ -1,7 +1,7 @@
 //! The answer to `GET /v1/whoami`.
 
 use super::Token;
-use crate::{Name, access::Role};
+use crate::{Name, cluster::access::Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -124,7 +124,7 @@ mod tests {
         let long = "/x".repeat(500);
         let names = ["/a/b", "/a-b", "/a.b", "/ä b", long.as_str()].map(|path| slot.mount("main", path).source);
         assert!(
-            names.iter().all(|name| crate::validate::is_volume_name(name) && Slot::from_volume_name(name) == Some(slot)),
+            names.iter().all(|name| crate::spec::validate::is_volume_name(name) && Slot::from_volume_name(name) == Some(slot)),
             "{names:?}"
         );
         assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), names.len());

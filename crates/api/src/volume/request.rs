@@ -1,7 +1,7 @@
 //! What people ask for about volumes, and what they are shown.
 
 use super::{Capabilities, Schedule, Storage, VolumeSnapshot};
-use crate::{Bytes, Name, Span, Timestamp, transfer::TransferProgress, view::VolumeView};
+use crate::{Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, view::VolumeView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

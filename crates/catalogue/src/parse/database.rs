@@ -2,8 +2,8 @@
 
 use crate::{
     app::{Database, Engine},
-    fields::{ErrorCollector, TableReader},
-    words::join_or,
+    parse::table_reader::{ErrorCollector, TableReader},
+    word_list::join_or,
 };
 use std::collections::BTreeMap;
 

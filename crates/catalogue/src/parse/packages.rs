@@ -1,9 +1,9 @@
 //! The table `[packages]`: how an app is made from a distribution's packages.
 
-use super::{check, facts};
+use super::{basic_fields, health_check};
 use crate::{
     app::{Compile, Packages},
-    fields::{ErrorCollector, TableReader},
+    parse::table_reader::{ErrorCollector, TableReader},
 };
 use std::collections::BTreeMap;
 use toml::Value;
@@ -17,12 +17,12 @@ pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Opt
         files: parse_files(&mut fields, out),
         run: parse_run(&mut fields, out),
         compile: parse_compile(&mut fields, out),
-        command: facts::parse_command(&mut fields, "command", out).unwrap_or_default(),
+        command: basic_fields::parse_command(&mut fields, "command", out).unwrap_or_default(),
         stop_signal: parse_stop_signal(&mut fields, out),
-        web: facts::parse_web_port(&mut fields, out),
-        ports: facts::parse_optional_ports(&mut fields, out),
-        volumes: facts::parse_optional_volumes(&mut fields, out),
-        check: check::parse_check(&mut fields, out),
+        web: basic_fields::parse_web_port(&mut fields, out),
+        ports: basic_fields::parse_optional_ports(&mut fields, out),
+        volumes: basic_fields::parse_optional_volumes(&mut fields, out),
+        check: health_check::parse_check(&mut fields, out),
     };
     fields.finish(out);
     if packages.command.is_empty() {
@@ -71,7 +71,7 @@ fn parse_files(fields: &mut TableReader, out: &mut ErrorCollector) -> BTreeMap<S
     for (path, value) in fields.table("files", out).unwrap_or_default() {
         let field = format!("{}.{path}", fields.path("files"));
         let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-+".contains(&b);
-        if !facts::is_path(&path) || !path.bytes().all(plain) {
+        if !basic_fields::is_path(&path) || !path.bytes().all(plain) {
             out.add(&field, format!("file {path:?} is not a path: begin with /, and use letters, digits and ._-+"));
         }
         match value {

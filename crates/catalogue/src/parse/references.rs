@@ -2,11 +2,13 @@
 
 use crate::{
     app::{App, Database, Source},
-    fields::ErrorCollector,
-    relations::{describe_cycle, find_cycle},
-    text::Reference,
+    parse::{
+        cross_app_checks::{describe_cycle, find_cycle},
+        table_reader::ErrorCollector,
+    },
+    template::Reference,
 };
-use api::suggest;
+use api::error::suggest;
 
 /// Whether it does without its address, from the field `url`.
 pub fn parse_url_optional(app: &App, word: Option<&str>, out: &mut ErrorCollector) -> bool {

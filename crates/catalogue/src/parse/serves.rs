@@ -1,9 +1,9 @@
 //! The table `[serves]`: how an app is a database for others.
 
-use super::{database, facts};
+use super::{basic_fields, database};
 use crate::{
     app::{App, DatabaseProvider},
-    fields::{ErrorCollector, TableReader},
+    parse::table_reader::{ErrorCollector, TableReader},
 };
 
 /// How it is another's database, if it can be one.
@@ -12,9 +12,9 @@ pub fn parse_serves(fields: &mut TableReader, app: &App, out: &mut ErrorCollecto
     let word = fields.required_line("engine", "which kind of database it is", out);
     let engine = if word.is_empty() { None } else { database::parse_engine("serves.engine", &word, out) };
     let number = fields.number("port", out).unwrap_or_default();
-    let port = facts::parse_port(&number.to_string());
+    let port = basic_fields::parse_port(&number.to_string());
     if port.is_none() {
-        out.add("serves.port", facts::invalid_port_message(&number.to_string()));
+        out.add("serves.port", basic_fields::invalid_port_message(&number.to_string()));
     }
     let mut setting = |name: &'static str| {
         let setting = fields.text(name, out)?;

@@ -3,10 +3,10 @@
 use super::database::parse_engine;
 use crate::{
     app::{Setting, Source},
-    fields::{ErrorCollector, TableReader},
-    secret::Form,
-    text::Template,
-    words::{join_and, join_or},
+    instance::secret::Form,
+    parse::table_reader::{ErrorCollector, TableReader},
+    template::Template,
+    word_list::{join_and, join_or},
 };
 use api::spec::limits;
 use std::collections::BTreeMap;

@@ -1,13 +1,15 @@
 //! Configs: texts that containers are given as files.
 
-use super::{
-    noun::{self, ContentArgs, DeleteArgs, ShowArgs},
-    versions::{self, HistoryArgs, RollbackArgs},
+use crate::{
+    output::ListArgs,
+    resource::{
+        self, ContentArgs, DeleteArgs, ShowArgs,
+        versions::{self, HistoryArgs, RollbackArgs},
+    },
 };
-use crate::output::ListArgs;
 use api::{
     Error, Result,
-    noun::{Config, Kind},
+    resource::{Config, Kind},
 };
 use clap::Subcommand;
 use wire::client::Client;
@@ -49,7 +51,7 @@ pub enum Command {
 }
 
 fn read_config(args: &ContentArgs) -> Result<Config> {
-    let text = String::from_utf8(noun::read_content(args.file.as_deref())?);
+    let text = String::from_utf8(resource::read_content(args.file.as_deref())?);
     let text = text.map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let (name, line) = (crate::input::name(args.file.as_deref().unwrap_or("-")), valid.split(|byte| *byte == b'\n').count());
@@ -62,17 +64,27 @@ fn read_config(args: &ContentArgs) -> Result<Config> {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => {
-            noun::add(client, noun::ResourceRef { kind: Kind::Config, name: &args.name }, &read_config(&args)?, &args.change)
-                .await
+            resource::add(
+                client,
+                resource::ResourceRef { kind: Kind::Config, name: &args.name },
+                &read_config(&args)?,
+                &args.change,
+            )
+            .await
         }
         Command::Set(args) => {
-            versions::set(client, noun::ResourceRef { kind: Kind::Config, name: &args.name }, &read_config(&args)?, &args.change)
-                .await
+            versions::set(
+                client,
+                resource::ResourceRef { kind: Kind::Config, name: &args.name },
+                &read_config(&args)?,
+                &args.change,
+            )
+            .await
         }
-        Command::List(args) => noun::list(client, Kind::Config, &args).await,
-        Command::Show(args) => noun::show(client, Kind::Config, &args).await,
+        Command::List(args) => resource::list(client, Kind::Config, &args).await,
+        Command::Show(args) => resource::show(client, Kind::Config, &args).await,
         Command::History(args) => versions::history(client, Kind::Config, &args).await,
         Command::Rollback(args) => versions::rollback(client, Kind::Config, &args).await,
-        Command::Delete(args) => noun::delete(client, Kind::Config, &args).await,
+        Command::Delete(args) => resource::delete(client, Kind::Config, &args).await,
     }
 }

@@ -1,16 +1,19 @@
 //! Contexts: clusters that this machine reaches over HTTPS with a token.
 
-use super::{login, print_planned_action};
+use super::login;
 use crate::{
-    connect,
-    contexts::{self, LOCAL},
-    flags::{DryRunArgs, Global},
-    output::{self, Column, Format, ListArgs, column, or_dash, wide},
-    say, terminal,
+    client::{
+        change::print_planned_action,
+        connect,
+        contexts::{self, LOCAL},
+    },
+    output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
+    parser::flags::{DryRunArgs, Global},
+    terminal,
 };
 use api::{
     Error, Name, Result,
-    access::{ApiAddress, Link},
+    cluster::access::{ApiAddress, Link},
     path,
     view::Whoami,
 };
@@ -135,10 +138,10 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
         contexts::set_current(&name)?;
     }
     let verb = if former.is_some() { "replaced" } else { "added" };
-    say::done(&format!("context {name} {verb}   role {}   {}", me.role, link.address_list()));
+    message::done(&format!("context {name} {verb}   role {}   {}", me.role, link.address_list()));
     match connect::selected_context(global)?.as_ref() == Some(&name) {
-        true => say::note("  commands go to this cluster now"),
-        false => say::note(&format!("  switch to it: roost context use {name}")),
+        true => message::note("  commands go to this cluster now"),
+        false => message::note(&format!("  switch to it: roost context use {name}")),
     }
     Ok(0)
 }
@@ -155,7 +158,7 @@ fn rows(global: &Global) -> Result<Vec<Row>> {
     let local: Name = LOCAL.parse()?;
     let current = connect::selected_context(global)?.unwrap_or_else(|| local.clone());
     let row = |name: Name| {
-        let link = contexts::link(&name).inspect_err(|error| say::note(&error.message)).ok().flatten();
+        let link = contexts::link(&name).inspect_err(|error| message::note(&error.message)).ok().flatten();
         let addresses = link.iter().flat_map(|link| &link.addresses).map(ToString::to_string).collect();
         Row { current: name == current, name, addresses, authority: link.map(|link| link.authority) }
     };
@@ -168,9 +171,9 @@ fn use_context(global: &Global, NameArgs { name, change }: &NameArgs) -> Result<
         return print_planned_action(&format!("use context {name}"));
     }
     contexts::set_current(name)?;
-    say::done(&format!("the current context is {name}"));
+    message::done(&format!("the current context is {name}"));
     if connect::selected_context(global)?.as_ref() != Some(name) {
-        say::note("  ROOST_SOCKET or ROOST_CONTEXT overrides it in this shell");
+        message::note("  ROOST_SOCKET or ROOST_CONTEXT overrides it in this shell");
     }
     Ok(0)
 }

@@ -1,15 +1,13 @@
 //! Discovery endpoints.
 
-use super::noun::{self, DeleteArgs, ShowArgs};
 use crate::{
-    flags::DryRunArgs,
-    output::{Column, ListArgs, column, or_dash},
-    say,
+    output::{Column, ListArgs, column, message, or_dash},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ShowArgs},
 };
 use api::{
-    Error, Name, Result,
-    noun::{Endpoint, Kind, RecordView, Spec, endpoint::ConsulAccess},
-    path,
+    Error, Name, Result, path,
+    resource::{Endpoint, Kind, RecordView, Spec, endpoint::ConsulAccess},
     view::ContainerView,
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -99,9 +97,9 @@ const COLUMNS: &[Column<RecordView>] = &[
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::print_list(client, &path::resources(Kind::Endpoint), COLUMNS, &args).await.map(|()| 0),
-        Command::Show(args) => noun::show(client, Kind::Endpoint, &args).await,
-        Command::Delete(args) => noun::delete(client, Kind::Endpoint, &args).await,
+        Command::List(args) => resource::print_list(client, &path::resources(Kind::Endpoint), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => resource::show(client, Kind::Endpoint, &args).await,
+        Command::Delete(args) => resource::delete(client, Kind::Endpoint, &args).await,
     }
 }
 
@@ -133,10 +131,10 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let access =
         ConsulAccess { token: args.token_secret, authority, server_name: args.tls_server_name, client: args.client_secret };
     let spec = Endpoint { consul, access, ..Endpoint::new(args.server, args.address) };
-    let code = noun::add(client, noun::ResourceRef { kind: Kind::Endpoint, name: &name }, &spec, &args.change).await?;
+    let code = resource::add(client, resource::ResourceRef { kind: Kind::Endpoint, name: &name }, &spec, &args.change).await?;
     if !args.change.dry_run {
-        noun::wait_for_container(client, &name).await?;
-        say::note(&format!("services are at <service>.consul, and at http://{}:{}", args.address, path::CONSUL_PORT));
+        resource::wait_for_container(client, &name).await?;
+        message::note(&format!("services are at <service>.consul, and at http://{}:{}", args.address, path::CONSUL_PORT));
     }
     Ok(code)
 }

@@ -1,13 +1,11 @@
 //! `events` and `why`.
 
-use super::chain;
 use crate::{
-    filter,
-    moment::TimeArg,
-    output::{self, Format},
-    ports::PairArg,
+    docker::filter,
+    output::{self, Format, request_chain},
+    parser::{time::TimeArg, values::PairArg},
 };
-use api::{Error, Result, event::Event, noun::Kind, path, view::Explanation};
+use api::{Error, Result, cluster::event::Event, path, resource::Kind, view::Explanation};
 use clap::Args;
 use http::Method;
 use std::time::Duration;
@@ -111,15 +109,17 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
 /// `roost why`.
 pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
     let chain = if args.what.contains('.') {
-        Some(chain::trace_url(client, &args.what).await?)
+        Some(request_chain::trace_url(client, &args.what).await?)
     } else {
-        chain::find(client, &args.what).await?
+        request_chain::find(client, &args.what).await?
     };
     let explained = || async { client.get::<Explanation>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
     let Some(chain) = chain else { return print_explanation(explained().await?, &args).map(|()| 0) };
-    chain::print(&chain, args.output)?;
+    request_chain::print(&chain, args.output)?;
     // The container of its name knows more about itself.
-    let is_down = chain.links_of_kind(api::chain::Part::Container).any(|link| link.name == args.what && link.fault.is_some());
+    let is_down = chain
+        .links_of_kind(api::network::request_chain::Part::Container)
+        .any(|link| link.name == args.what && link.fault.is_some());
     if is_down && args.output == Format::Table {
         print_explanation(explained().await?, &args)?;
     }

@@ -1,8 +1,8 @@
 //! One marked block in this machine's hosts file. Everything outside the block stays byte for byte.
 
 use super::site::split_url;
-use crate::flags::DryRunArgs;
-use api::{Error, Result, validate};
+use crate::{client::change::print_planned_action, parser::flags::DryRunArgs};
+use api::{Error, Result, spec::validate};
 use clap::{Args, Subcommand};
 use std::{
     fs::{self, File},
@@ -64,7 +64,7 @@ pub fn run(command: Command) -> Result<u8> {
     let before = fs::read(&real).map_err(failed)?;
     match edit_block(&before, &host, address)? {
         after if after == before => Ok(0),
-        _ if change.dry_run => super::print_planned_action(&format!("change {host} in {}", file.display())),
+        _ if change.dry_run => print_planned_action(&format!("change {host} in {}", file.display())),
         after => replace_file(&real, directory, &after).map(|()| 0).map_err(failed),
     }
 }

@@ -1,10 +1,11 @@
 //! Addresses of containers.
 
-use super::container::{self, Action, PowerArgs};
+use super::lifecycle::{self, Action, PowerArgs};
 use crate::{
-    flags::ChangeArgs,
+    client::change::{Route, apply_change},
+    output::message,
+    parser::flags::ChangeArgs,
     progress::{self, WaitOptions, WaitState},
-    say,
 };
 use api::{Name, Result, path, report::Phase, view::ContainerView};
 use clap::{Args, Subcommand};
@@ -41,7 +42,7 @@ pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8>
     // What is wrong with the name is said by the change.
     let before = client.get::<ContainerView>(&one).await;
     let body = json!({ "address": args.address, "network": args.network });
-    let code = super::apply_change(client, super::Route::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
+    let code = apply_change(client, Route::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
     if args.change.dry_run {
         return Ok(code);
     }
@@ -53,12 +54,12 @@ pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8>
         progress::wait_for_routes(client).await;
         return Ok(code);
     };
-    say::note(&format!("restarting {} with address {}", after.name, args.address));
-    container::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Action::Restart).await
+    message::note(&format!("restarting {} with address {}", after.name, args.address));
+    lifecycle::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Action::Restart).await
 }
 
 /// Whether the planner has assigned the address. A container without a place gets it when it is placed.
 fn address_status(view: &ContainerView, address: Ipv4Addr) -> WaitState {
     let has = view.address == Some(address) || view.leases.iter().any(|lease| lease.address == address);
-    if has || view.id.is_none() { WaitState::Reached } else { container::in_progress("assigning the address") }
+    if has || view.id.is_none() { WaitState::Reached } else { lifecycle::in_progress("assigning the address") }
 }

@@ -1,10 +1,15 @@
 //! `login` and `logout`: who asks registries elsewhere.
 
 use super::image;
-use crate::{credentials::DockerConfig, interrupt::Interrupt, output, say, terminal};
+use crate::{
+    client::registry_credentials::DockerConfig,
+    output::{self, message},
+    terminal::{self, interrupt::Interrupt},
+};
 use api::{
-    Error, Kind, Result, path,
-    registry::outside::{self, HUB},
+    Error, Kind, Result,
+    image::registry::external::{self, HUB},
+    path,
     view::{Login, LoginRequest},
 };
 use base::supervise::Scope;
@@ -46,13 +51,13 @@ pub struct LogoutArgs {
 
 /// `roost login`.
 pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
-    let registry = outside::canonical_name(args.registry.as_deref().unwrap_or(HUB))?.to_owned();
+    let registry = external::canonical_name(args.registry.as_deref().unwrap_or(HUB))?.to_owned();
     let mut kept = DockerConfig::open()?;
     let login = read_credentials(&args, &registry).await?;
     let request = LoginRequest { registry: registry.clone(), insecure: args.insecure, login, connection: Default::default() };
     client.send::<_, ()>(Method::POST, &format!("{}/login", path::REGISTRY), &request).await?;
     let place = kept.save(&registry, &request.login)?;
-    say::note(&format!("kept in {place}"));
+    message::note(&format!("kept in {place}"));
     // Scripts look for these words.
     output::print("Login Succeeded\n")
 }
@@ -67,7 +72,7 @@ async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
     };
     let password = match &args.password {
         Some(password) => {
-            say::note("others on this machine can see a password on the command line: --password-stdin keeps it to yourself");
+            message::note("others on this machine can see a password on the command line: --password-stdin keeps it to yourself");
             password.clone()
         }
         None if at_terminal && !args.password_stdin => prompt("Password: ", true).await?,
@@ -80,7 +85,7 @@ async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
 pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
     let mut interrupt = Interrupt::listen()?;
     let unseen = hidden.then(terminal::ModeGuard::no_echo).flatten();
-    say::prompt(question);
+    message::prompt(question);
     let line = Scope::blocking(|| {
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).map(|_| line)
@@ -90,7 +95,7 @@ pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
         () = interrupt.wait() => Err(std::io::ErrorKind::Interrupted.into()),
     };
     if unseen.is_some() {
-        say::note("");
+        message::note("");
     }
     let unheard = |error: std::io::Error| match error.kind() {
         std::io::ErrorKind::Interrupted => Error::new(Kind::Interrupted, "interrupted: nothing was changed"),
@@ -101,10 +106,10 @@ pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
 
 /// `roost logout`.
 pub fn logout(args: &LogoutArgs) -> Result<()> {
-    let registry = outside::canonical_name(args.registry.as_deref().unwrap_or(HUB))?;
+    let registry = external::canonical_name(args.registry.as_deref().unwrap_or(HUB))?;
     if DockerConfig::open()?.remove(registry)? {
         return output::print(&format!("Removing login credentials for {registry}\n"));
     }
-    say::note(&format!("nobody is logged in to {registry}"));
+    message::note(&format!("nobody is logged in to {registry}"));
     Ok(())
 }

@@ -1,13 +1,17 @@
 //! GlusterFS and MooseFS pools.
 
-use super::{
-    noun::{self, ResourceRef},
-    shared::{self, DeleteArgs, ShowArgs},
+use crate::{
+    client::change::{Route, apply_change},
+    output::ListArgs,
+    parser::flags::DryRunArgs,
+    resource::{
+        self, ResourceRef,
+        shared_storage::{self, DeleteArgs, ShowArgs},
+    },
 };
-use crate::{flags::DryRunArgs, output::ListArgs};
 use api::{
     Error, Name, Result,
-    noun::{
+    resource::{
         Kind, Pool,
         pool::{Part, PoolType, Promotion},
     },
@@ -103,38 +107,29 @@ impl PoolArgs {
 /// Runs a command about pools.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     let (code, pool) = match command {
-        Command::List(args) => return shared::list(client, Kind::Pool, &args).await,
-        Command::Show(args) => return shared::show(client, Kind::Pool, &args).await,
-        Command::Delete(args) => return shared::delete(client, Kind::Pool, &args).await,
+        Command::List(args) => return shared_storage::list(client, Kind::Pool, &args).await,
+        Command::Show(args) => return shared_storage::show(client, Kind::Pool, &args).await,
+        Command::Delete(args) => return shared_storage::delete(client, Kind::Pool, &args).await,
         Command::Add { pool, kind, parts, replicas } => {
             let replicas = replicas.unwrap_or(if kind == PoolType::Gluster { 3 } else { 2 });
-            (noun::add(client, pool.resource_ref(), &Pool { kind, replicas, parts, master: None }, &pool.change).await?, pool)
+            (resource::add(client, pool.resource_ref(), &Pool { kind, replicas, parts, master: None }, &pool.change).await?, pool)
         }
         Command::Grow { pool, parts } => {
             let grow = |spec: &mut Pool| {
                 spec.parts.extend_from_slice(&parts);
                 Ok(())
             };
-            (noun::edit(client, pool.resource_ref(), grow, &pool.change).await?, pool)
+            (resource::edit(client, pool.resource_ref(), grow, &pool.change).await?, pool)
         }
         Command::Replace { pool, old, new } => {
-            (noun::edit(client, pool.resource_ref(), |spec| replace_part(spec, &old, &new), &pool.change).await?, pool)
+            (resource::edit(client, pool.resource_ref(), |spec| replace_part(spec, &old, &new), &pool.change).await?, pool)
         }
         Command::Promote { pool, i_have_stopped } => {
-            let path = format!("{}/promote", noun::resource_path(Kind::Pool, &pool.name));
-            (
-                super::apply_change(
-                    client,
-                    super::Route::post(&path),
-                    &Promotion { stopped: i_have_stopped },
-                    pool.change.dry_run,
-                )
-                .await?,
-                pool,
-            )
+            let path = format!("{}/promote", resource::resource_path(Kind::Pool, &pool.name));
+            (apply_change(client, Route::post(&path), &Promotion { stopped: i_have_stopped }, pool.change.dry_run).await?, pool)
         }
     };
-    shared::wait_until_applied(client, pool.resource_ref(), code, &pool.change).await
+    shared_storage::wait_until_applied(client, pool.resource_ref(), code, &pool.change).await
 }
 
 fn replace_part(spec: &mut Pool, old: &str, new: &Part) -> Result<()> {

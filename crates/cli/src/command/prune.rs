@@ -1,14 +1,11 @@
 //! `roost prune`: containers that have ended, all at once.
 
-use super::container::{self, RemoveArgs};
+use super::lifecycle::{self, RemoveArgs};
 use crate::{
-    docker::idle::IgnoredFlags,
-    filter,
-    flags::ChangeArgs,
-    output,
-    ports::PairArg,
+    docker::{filter, ignored_flags::IgnoredFlags},
+    output::{self, message},
+    parser::{flags::ChangeArgs, values::PairArg},
     progress::{self, WaitState},
-    say,
 };
 use api::{Error, Result, path, view::ContainerView};
 use clap::Args;
@@ -39,7 +36,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let targets: Vec<String> = all.into_iter().filter(|view| is_prunable(view, &args.filter)).map(|view| view.name).collect();
     if targets.is_empty() {
-        say::note("no container is there that does not run");
+        message::note("no container is there that does not run");
         return Ok(0);
     }
     if !args.force && !args.change.dry_run {
@@ -49,7 +46,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     let names: String = targets.iter().map(|name| format!("{name}\n")).collect();
     let dry = args.change.dry_run;
     let remove = RemoveArgs { targets, force: false, volumes: false, change: args.change, unneeded: IgnoredFlags::default() };
-    let code = container::remove(client, remove).await?;
+    let code = lifecycle::remove(client, remove).await?;
     if !dry {
         output::print(&names)?;
     }

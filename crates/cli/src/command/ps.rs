@@ -1,18 +1,16 @@
 //! `ps`: the list of `ls` with docker's flags.
 
-use super::list::{self, DiskUsage, Row};
+use super::ls::{self, DiskUsage, Row};
 use crate::{
-    docker::state,
-    filter,
-    format::Template,
-    output::{self, Column, ListArgs, column},
-    ports::PairArg,
+    docker::{filter, state},
+    output::{self, Column, ListArgs, column, go_template::Template},
+    parser::values::PairArg,
 };
 use api::{
     Error, Name, Result, Timestamp,
     image::ImageRecord,
-    noun::network::DEFAULT,
     path,
+    resource::network::DEFAULT,
     view::{ContainerDetail, ContainerView},
 };
 use clap::Args;
@@ -58,12 +56,12 @@ pub struct PsArgs {
 /// `roost ps`.
 pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     let template = Template::from_flag(args.format.as_deref())?;
-    let server = list::resolve_server(client, args.server.as_deref()).await?;
-    super::exists::check_server_filter(client, &args.list).await?;
+    let server = ls::resolve_server(client, args.server.as_deref()).await?;
+    crate::resource::filter_names::check_server_filter(client, &args.list).await?;
     let filters = std::mem::take(&mut args.list.filter);
     let (dockers, columns): (Vec<_>, Vec<_>) = filters.into_iter().partition(|PairArg(key, _)| is_docker_filter(key));
     args.list.filter = columns;
-    let mut rows = list::fetch_rows(client, server.as_ref()).await?;
+    let mut rows = ls::fetch_rows(client, server.as_ref()).await?;
     let last = if args.latest { Some(1) } else { args.last };
     let by_state = dockers.iter().any(|PairArg(key, _)| matches!(key.as_str(), "status" | "exited"));
     if !args.all && !by_state && last.is_none() {
@@ -74,7 +72,7 @@ pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     let volumes = if volumes { fetch_mounts(client, &rows).await? } else { BTreeMap::new() };
     let names = name_patterns(&dockers)?;
     rows.retain(|row| names.is_empty() || names.iter().any(|name| name.is_match(&row.container.name)));
-    output::filter_and_sort(&mut rows, list::COLUMNS, &args.list)?;
+    output::filter_and_sort(&mut rows, ls::COLUMNS, &args.list)?;
     rows.retain(|row| matches_filters(&row.container, &dockers, volumes.get(&row.container.name).map_or(&[], Vec::as_slice)));
     if let Some(last) = last {
         rows.sort_by_key(|row| std::cmp::Reverse(row.container.created));
@@ -90,7 +88,7 @@ pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
         return if args.size {
             output::list(rows, &columns_with_size(), &args.list)
         } else {
-            output::list(rows, list::COLUMNS, &args.list)
+            output::list(rows, ls::COLUMNS, &args.list)
         };
     };
     let whole = args.format.is_some_and(|text| text.contains("json") || text.contains(".Command") || text.contains("Mounts"));
@@ -104,7 +102,7 @@ pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
 
 /// The columns of `ls`, and what each has on disk.
 fn columns_with_size() -> Vec<Column<Row>> {
-    let own = list::COLUMNS.iter().map(|own| Column { head: own.head, wide: own.wide, cell: own.cell });
+    let own = ls::COLUMNS.iter().map(|own| Column { head: own.head, wide: own.wide, cell: own.cell });
     own.chain([column("SIZE", |row: &Row| output::or_dash(row.size))]).collect()
 }
 

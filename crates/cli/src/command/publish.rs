@@ -1,9 +1,9 @@
 //! Ports of servers that lead to containers.
 
 use crate::{
-    flags::DryRunArgs,
+    client::change::{Route, apply_change},
     output::{self, Column, ListArgs, column, or_dash},
-    ports::PortsArg,
+    parser::{flags::DryRunArgs, values::PortsArg},
 };
 use api::{
     Error, Result, path,
@@ -85,7 +85,7 @@ struct PortChange {
 async fn send_port_change(client: &Client, target: &str, PortChange { port, remove }: PortChange, dry_run: bool) -> Result<u8> {
     let path = format!("{}/{}/publish", path::CONTAINERS, path::segment(target));
     let body = serde_json::json!({"port": port.with_default_host_port(), "remove": remove});
-    super::apply_change(client, super::Route::post(&path), &body, dry_run).await
+    apply_change(client, Route::post(&path), &body, dry_run).await
 }
 
 /// `roost publish`.
@@ -105,11 +105,11 @@ pub async fn unpublish(client: &Client, args: UnpublishArgs) -> Result<u8> {
 }
 
 async fn list(client: &Client, target: Option<&str>, args: &ListArgs) -> Result<()> {
-    super::exists::check_server_filter(client, args).await?;
+    crate::resource::filter_names::check_server_filter(client, args).await?;
     let mut containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let mut jobs: Vec<JobView> = client.get(path::JOBS).await?;
     if let Some(target) = target {
-        let names = super::exists::resolve_workload(client, target).await?;
+        let names = crate::resource::filter_names::resolve_workload(client, target).await?;
         containers.retain(|container| names.contains(&container.name));
         jobs.retain(|job| names.contains(job.spec.name.as_str()));
     }

@@ -1,15 +1,17 @@
 //! The registry inside: where it is, and what everybody may do there; and how registries elsewhere are reached.
 
 use crate::{
-    flags::DryRunArgs,
+    client::change::{Route, apply_change},
     output::{self, Column, Format, ListArgs, column},
+    parser::flags::DryRunArgs,
 };
 use api::{
-    Result, path,
-    registry::{
+    Result,
+    image::registry::{
         RegistryView,
-        outside::{self, ExternalRegistry},
+        external::{self, ExternalRegistry},
     },
+    path,
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -119,7 +121,7 @@ pub async fn run(client: &Client, command: RegistryCommand) -> Result<u8> {
         }
         RegistryCommand::Set(args) => {
             let body = serde_json::json!({"anonymous_pull": args.anonymous_pull});
-            super::apply_change(client, super::Route::patch(path::REGISTRY), &body, args.change.dry_run).await
+            apply_change(client, Route::patch(path::REGISTRY), &body, args.change.dry_run).await
         }
         RegistryCommand::Add(args) => {
             let ca = args.ca.as_deref().map(crate::input::text).transpose()?;
@@ -136,6 +138,6 @@ pub async fn run(client: &Client, command: RegistryCommand) -> Result<u8> {
 }
 
 async fn set_external_registry(client: &Client, registry: &str, settings: Option<ExternalRegistry>, dry_run: bool) -> Result<u8> {
-    let body = serde_json::json!({"outside": { outside::canonical_name(registry)?: settings }});
-    super::apply_change(client, super::Route::patch(path::REGISTRY), &body, dry_run).await
+    let body = serde_json::json!({"outside": { external::canonical_name(registry)?: settings }});
+    apply_change(client, Route::patch(path::REGISTRY), &body, dry_run).await
 }

@@ -1,14 +1,13 @@
 //! Rules between networks.
 
-use super::noun::{self, DeleteArgs, ResourceRef, ShowArgs};
 use crate::{
-    flags::DryRunArgs,
     output::{Column, ListArgs, column, or_dash},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Name, Result,
-    noun::{Kind, RecordView, Rule, Spec, rule::Action},
-    path,
+    Error, Name, Result, path,
+    resource::{Kind, RecordView, Rule, Spec, rule::Action},
     spec::Protocol,
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -97,9 +96,9 @@ fn parse_port(text: &str) -> Result<(u16, Protocol)> {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::print_list(client, &path::resources(Kind::Rule), COLUMNS, &args).await.map(|()| 0),
-        Command::Show(args) => noun::show(client, Kind::Rule, &args).await,
-        Command::Delete(args) => noun::delete(client, Kind::Rule, &args).await,
+        Command::List(args) => resource::print_list(client, &path::resources(Kind::Rule), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => resource::show(client, Kind::Rule, &args).await,
+        Command::Delete(args) => resource::delete(client, Kind::Rule, &args).await,
     }
 }
 
@@ -119,7 +118,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     let (port, protocol) = port.map_or((None, Protocol::Tcp), |(port, protocol)| (Some(port), protocol));
     let rule = Rule { action, from: args.from, to: args.to, port, protocol };
-    noun::add(client, ResourceRef { kind: Kind::Rule, name: &name }, &rule, &args.change).await
+    resource::add(client, ResourceRef { kind: Kind::Rule, name: &name }, &rule, &args.change).await
 }
 
 #[cfg(test)]

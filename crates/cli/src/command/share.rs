@@ -1,13 +1,16 @@
 //! NFS shares.
 
-use super::{
-    noun::{self, ResourceRef},
-    shared::{self, DeleteArgs, ShowArgs},
+use crate::{
+    output::ListArgs,
+    parser::flags::DryRunArgs,
+    resource::{
+        self, ResourceRef,
+        shared_storage::{self, DeleteArgs, ShowArgs},
+    },
 };
-use crate::{flags::DryRunArgs, output::ListArgs};
 use api::{
     Error, Name, Result,
-    noun::{
+    resource::{
         Kind, Share,
         share::{Access, Export},
     },
@@ -84,9 +87,9 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, args).await,
         Command::Mount { args, allow_only } => mount(client, &args, if allow_only { Access::Allow } else { Access::Mount }).await,
         Command::Unmount(args) => unmount(client, &args).await,
-        Command::List(args) => shared::list(client, Kind::Share, &args).await,
-        Command::Show(args) => shared::show(client, Kind::Share, &args).await,
-        Command::Delete(args) => shared::delete(client, Kind::Share, &args).await,
+        Command::List(args) => shared_storage::list(client, Kind::Share, &args).await,
+        Command::Show(args) => shared_storage::show(client, Kind::Share, &args).await,
+        Command::Delete(args) => shared_storage::delete(client, Kind::Share, &args).await,
     }
 }
 
@@ -96,7 +99,7 @@ async fn add(client: &Client, AddArgs { name, server, path, change }: AddArgs) -
         ResourceRef { kind: Kind::Share, name: &name },
         Share { server, path, clients: BTreeMap::new(), number: 0, export: Export::default() },
     );
-    shared::wait_until_applied(client, which, noun::add(client, which, &spec, &change).await?, &change).await
+    shared_storage::wait_until_applied(client, which, resource::add(client, which, &spec, &change).await?, &change).await
 }
 
 async fn mount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs, access: Access) -> Result<u8> {
@@ -105,7 +108,7 @@ async fn mount(client: &Client, ClientArgs { name, servers, change }: &ClientArg
         share.clients.extend(servers.iter().filter(|server| **server != share.server).map(|server| (server.clone(), access)));
         Ok(())
     };
-    shared::wait_until_applied(client, which, noun::edit(client, which, edit, change).await?, change).await
+    shared_storage::wait_until_applied(client, which, resource::edit(client, which, edit, change).await?, change).await
 }
 
 async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs) -> Result<u8> {
@@ -118,5 +121,5 @@ async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientA
             Ok(())
         }
     };
-    noun::edit(client, ResourceRef { kind: Kind::Share, name }, edit, change).await
+    resource::edit(client, ResourceRef { kind: Kind::Share, name }, edit, change).await
 }

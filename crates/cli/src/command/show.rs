@@ -1,12 +1,15 @@
 //! `show`: one object of any kind, found by its name.
 
-use super::{apps, chain, job, noun, shared, volume};
-use crate::output::{self, Format};
+use super::{apps, job, volume};
+use crate::{
+    output::{self, Format, request_chain},
+    resource::{self, shared_storage},
+};
 use api::{
     Error, Kind, Name, Result,
     image::ImageRecord,
-    noun::{Kind as RecordKind, RecordView},
     path,
+    resource::{Kind as RecordKind, RecordView},
     spec::PodTemplate,
     view::{ContainerDetail, JobView, ServerView},
 };
@@ -36,8 +39,8 @@ pub struct ShowArgs {
 
 /// `roost show`. The order of the kinds decides between objects of the same name, so new kinds go to the end.
 pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) -> Result<()> {
-    if let Some(chain) = chain::find(client, &name).await? {
-        return chain::print(&chain, format);
+    if let Some(chain) = request_chain::find(client, &name).await? {
+        return request_chain::print(&chain, format);
     }
     let segment = path::segment(&name);
     let error = match client.get::<ContainerDetail>(&format!("{}/{segment}/detail", path::CONTAINERS)).await {
@@ -88,14 +91,14 @@ fn show_job(mut job: JobView, format: Format) -> Result<()> {
 async fn show_record(client: &Client, name: &str, format: Format) -> Result<bool> {
     let Ok(name) = name.parse::<Name>() else { return Ok(false) };
     for kind in RecordKind::ALL.iter().copied() {
-        let view = match client.get::<RecordView>(&noun::resource_path(kind, &name)).await {
+        let view = match client.get::<RecordView>(&resource::resource_path(kind, &name)).await {
             Ok(view) => view,
             Err(error) if error.kind == Kind::Unreachable => return Err(error),
             // A token's role may not allow it to read every kind.
             Err(_) => continue,
         };
         return match kind {
-            RecordKind::Pool | RecordKind::Share => shared::print(view, format),
+            RecordKind::Pool | RecordKind::Share => shared_storage::print(view, format),
             _ => output::print_object(view, &[], format),
         }
         .map(|()| true);

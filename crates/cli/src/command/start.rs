@@ -1,14 +1,13 @@
 //! `roost start`: containers that were made, or have ended.
 
 use super::{
-    container::{self, Action, PowerArgs},
+    exec_attach::{self, AttachArgs},
+    lifecycle::{self, Action, PowerArgs},
     logs::{self, LogsArgs},
-    stream::{self, AttachArgs},
 };
 use crate::{
-    flags::ChangeArgs,
-    moment::TimeArg,
     output,
+    parser::{flags::ChangeArgs, time::TimeArg},
     progress::{self, WaitOptions, WaitState},
     terminal::DetachKeys,
 };
@@ -50,10 +49,10 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         _ => return Err(Error::usage("one container is watched at a time").hint("name one, or leave out -a and -i")),
     };
     let verb = if watched.is_some() { Action::StartAttached } else { Action::Start };
-    let code = container::power(client, PowerArgs { targets, change }, verb).await?;
+    let code = lifecycle::power(client, PowerArgs { targets, change }, verb).await?;
     let Some(target) = watched.filter(|_| code == 0) else { return Ok(code) };
     if interactive {
-        match stream::attach(client, AttachArgs { target: target.clone(), no_stdin: false, detach_keys }).await {
+        match exec_attach::attach(client, AttachArgs { target: target.clone(), no_stdin: false, detach_keys }).await {
             // The program has ended before this command could connect: its log has the output.
             Err(error) if error.kind == Kind::Conflict => {}
             other => return other,

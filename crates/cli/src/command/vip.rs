@@ -1,20 +1,16 @@
 //! Floating IPs.
 
-use super::{
-    chain,
-    managed::{self, POLL_INTERVAL, Row, Table, join_cell},
-    noun::{self, DeleteArgs, ResourceRef, ShowArgs},
-};
 use crate::{
-    flags::DryRunArgs,
-    output::{ListArgs, column, or_dash},
-    say,
+    managed_service::{self, POLL_INTERVAL, Row, Table, join_cell},
+    output::{ListArgs, column, message, or_dash, request_chain},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
     Error, Name, Result,
-    chain::Part,
-    noun::{Kind, Vip},
-    server::Liveness,
+    cluster::server::Liveness,
+    network::request_chain::Part,
+    resource::{Kind, Vip},
     view::ServerView,
 };
 use clap::{Args, Subcommand};
@@ -95,15 +91,15 @@ fn state(row: &Row) -> &'static str {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => managed::list(client, &TABLE, &args).await,
-        Command::Show(args) => noun::show(client, Kind::Vip, &args).await,
+        Command::List(args) => managed_service::list(client, &TABLE, &args).await,
+        Command::Show(args) => resource::show(client, Kind::Vip, &args).await,
         Command::Delete(args) => delete(client, &args).await,
     }
 }
 
 /// The list also has the floating IPs of load balancers and web servers, which are no records of their own.
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
-    let services = noun::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
+    let services = resource::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
     let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating_ip().is_some());
     if let Some(owner) = owners.find(|record| args.names.contains(&record.name)) {
         let (name, kind) = (&owner.name, owner.spec.kind());
@@ -115,23 +111,30 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
         return Err(Error::conflict(format!("this floating IP belongs to the {what} {name}"))
             .hint(format!("remove it: {} vip none; or delete both: {delete}", kind.command("set", name))));
     }
-    managed::delete(client, Kind::Vip, args).await
+    managed_service::delete(client, Kind::Vip, args).await
 }
 
 /// A new floating IP.
 pub fn new_spec(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
-    let password = managed::secret(base::env::random_bytes::<6>());
-    Vip { servers, address, checks: Vec::new(), password, image: managed::image_or_default(image, "keepalived"), router: 0 }
+    let password = managed_service::secret(base::env::random_bytes::<6>());
+    Vip {
+        servers,
+        address,
+        checks: Vec::new(),
+        password,
+        image: managed_service::image_or_default(image, "keepalived"),
+        router: 0,
+    }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let servers = [args.first, args.second];
     let mut spec = Vip { checks: args.check, ..new_spec(servers.to_vec(), args.ip, args.image) };
-    managed::prepare(client, &mut spec, &servers, &args.change).await?;
-    let which = ResourceRef { kind: Kind::Vip, name: &managed::choose_name(client, args.name, Kind::Vip, "vip").await? };
-    let code = noun::add(client, which, &spec, &args.change).await?;
+    managed_service::prepare(client, &mut spec, &servers, &args.change).await?;
+    let which = ResourceRef { kind: Kind::Vip, name: &managed_service::choose_name(client, args.name, Kind::Vip, "vip").await? };
+    let code = resource::add(client, which, &spec, &args.change).await?;
     if !args.change.dry_run {
-        managed::wait_until_ready(client, which).await?;
+        managed_service::wait_until_ready(client, which).await?;
         wait_for_holder(client, which.name, &spec).await?;
     }
     Ok(code)
@@ -146,11 +149,11 @@ pub async fn wait_for_holder(client: &Client, name: &Name, spec: &Vip) -> Result
     let (preferred, begun) = (spec.servers.iter().find(can_hold), base::env::timer());
     loop {
         let (chain, is_late) =
-            (chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION_TIMEOUT);
+            (request_chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION_TIMEOUT);
         if let [holder] = &chain.holders[..]
             && (is_late || preferred.is_none_or(|preferred| preferred == holder))
         {
-            say::done(&format!("{name}: {holder} holds {}", spec.address));
+            message::done(&format!("{name}: {holder} holds {}", spec.address));
             return Ok(());
         }
         if is_late {

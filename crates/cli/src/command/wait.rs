@@ -2,9 +2,9 @@
 
 use crate::{
     output,
-    ports::PortArg,
+    parser::values::PortArg,
     progress::{self, WaitOptions, WaitState},
-    several::Batch,
+    resource::batch::Batch,
 };
 use api::{Error, Result, path, report::Phase, view::ContainerView};
 use clap::Args;

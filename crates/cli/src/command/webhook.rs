@@ -1,18 +1,16 @@
 //! Webhooks: URLs that the cluster's events are sent to.
 
-use super::noun::{self, DeleteArgs, ResourceRef, ShowArgs};
 use crate::{
-    flags::DryRunArgs,
-    output::{self, Column, Format, ListArgs, column, or_dash},
-    say,
+    output::{self, Column, Format, ListArgs, column, message, or_dash},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Name, Result,
-    noun::{
+    Error, Name, Result, path,
+    resource::{
         Kind, RecordView, Secret, Spec, Webhook,
         webhook::{WebhookStatus, WebhookTest},
     },
-    path,
 };
 use base64::Engine as _;
 use clap::{Args, Subcommand};
@@ -152,14 +150,14 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add { name, url, settings } => add(client, &name, read_url(url)?, &settings).await,
         Command::Set { name, url, settings } => set(client, &name, url.map(read_url).transpose()?, &settings).await,
-        Command::List(args) => noun::print_list(client, &path::resources(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
-        Command::Show(args) => noun::show(client, Kind::Webhook, &args).await,
+        Command::List(args) => resource::print_list(client, &path::resources(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => resource::show(client, Kind::Webhook, &args).await,
         Command::Status { output } => {
             output::list(client.get(path::WEBHOOK_STATUS).await?, STATUS_COLUMNS, &ListArgs { output, ..ListArgs::default() })
                 .map(|()| 0)
         }
         Command::Test { name } => test(client, &name).await,
-        Command::Delete(args) => noun::delete(client, Kind::Webhook, &args).await,
+        Command::Delete(args) => resource::delete(client, Kind::Webhook, &args).await,
     }
 }
 
@@ -168,9 +166,9 @@ async fn add(client: &Client, name: &Name, url: String, settings: &Settings) -> 
         settings.secret()?.unwrap_or_else(|| base64::engine::general_purpose::STANDARD.encode(base::env::random_bytes::<32>()));
     let secret = Secret { value: Some(key.clone()), sealed: None };
     let webhook = Webhook { url, secret, events: settings.events(), ..Webhook::default() };
-    let code = noun::add(client, ResourceRef { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;
+    let code = resource::add(client, ResourceRef { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;
     if settings.secret_file.is_none() && !settings.change.dry_run {
-        say::note("give the receiver this signing secret; it is not shown again");
+        message::note("give the receiver this signing secret; it is not shown again");
         output::print(&format!("{SECRET_PREFIX}{key}\n"))?;
     }
     Ok(code)
@@ -188,15 +186,15 @@ async fn set(client: &Client, name: &Name, url: Option<String>, settings: &Setti
         }
         Ok(())
     };
-    noun::edit(client, ResourceRef { kind: Kind::Webhook, name }, edit, &settings.change).await
+    resource::edit(client, ResourceRef { kind: Kind::Webhook, name }, edit, &settings.change).await
 }
 
 async fn test(client: &Client, name: &Name) -> Result<u8> {
     let tried: WebhookTest =
-        client.send(Method::POST, &format!("{}/test", noun::resource_path(Kind::Webhook, name)), &()).await?;
+        client.send(Method::POST, &format!("{}/test", resource::resource_path(Kind::Webhook, name)), &()).await?;
     if let Some(why) = tried.error {
         return Err(Error::failed(format!("webhook {name} did not accept the test message: {why}")));
     }
-    say::done(&format!("webhook {name} accepted the test message"));
+    message::done(&format!("webhook {name} accepted the test message"));
     Ok(0)
 }

@@ -1,22 +1,15 @@
 //! Web servers.
 
-use super::{
-    instance_state, instances,
-    managed::{self, join_cell},
-    noun::{self, DeleteArgs, ResourceRef, ShowArgs},
-    proxy::TrustArgs,
-    vip,
-};
+use super::vip;
 use crate::{
-    flags::DryRunArgs,
-    output::{Column, ListArgs, column, or_dash},
-    ports::PortArg,
-    say,
+    managed_service::{self, http_flags::TrustArgs, instance_state, join_cell, placement},
+    output::{Column, ListArgs, column, message, or_dash},
+    parser::{flags::DryRunArgs, values::PortArg},
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use api::{
-    Error, Kind as ErrorKind, Name, Result,
-    noun::{Kind, RecordView, ResourceContainer, Spec, Webserver},
-    path,
+    Error, Kind as ErrorKind, Name, Result, path,
+    resource::{Kind, RecordView, ResourceContainer, Spec, Webserver},
     spec::PublishedPort,
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -114,10 +107,10 @@ pub enum Setting {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::print_list(client, &path::resources(Kind::Webserver), COLUMNS, &args).await.map(|()| 0),
-        Command::Show(args) => noun::show(client, Kind::Webserver, &args).await,
+        Command::List(args) => resource::print_list(client, &path::resources(Kind::Webserver), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => resource::show(client, Kind::Webserver, &args).await,
         Command::Set(args) => set(client, &args).await,
-        Command::Delete(args) => managed::delete(client, Kind::Webserver, &args).await,
+        Command::Delete(args) => managed_service::delete(client, Kind::Webserver, &args).await,
     }
 }
 
@@ -171,24 +164,24 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     match args.setting {
         Setting::Servers if value == "none" => Err(Error::usage("a web server needs at least one server")),
         Setting::Servers => {
-            instances::set_servers::<Webserver>(client, which, &instances::parse_servers(&value)?, &args.change).await
+            placement::set_servers::<Webserver>(client, which, &placement::parse_servers(&value)?, &args.change).await
         }
-        Setting::Vip => instances::set_vip::<Webserver>(client, which, &value, &args.change).await,
+        Setting::Vip => placement::set_vip::<Webserver>(client, which, &value, &args.change).await,
         Setting::TrustedProxy => {
             let ranges = TrustArgs { trusted_proxy: args.value.clone() }.ranges()?;
             let replace = |spec: &mut Webserver| {
                 spec.trusted_proxies.clone_from(&ranges);
                 Ok(())
             };
-            managed::edit(client, which, replace, &args.change).await
+            managed_service::edit(client, which, replace, &args.change).await
         }
     }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let asked: Vec<PublishedPort> = args.publish.iter().map(|PortArg(port)| *port).collect();
-    let publish = if asked.is_empty() { DEFAULT_PORTS.map(managed::same_port).into() } else { asked };
-    let image = managed::image_or_default(args.image, APP);
+    let publish = if asked.is_empty() { DEFAULT_PORTS.map(managed_service::same_port).into() } else { asked };
+    let image = managed_service::image_or_default(args.image, APP);
     let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
     let vip = args.vip.map(|address| vip::new_spec(args.servers.clone(), address, None));
     let mut spec = Webserver {
@@ -201,20 +194,20 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         trusted_proxies: args.trust.ranges()?,
         quiet: args.no_log,
     };
-    managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
-    let name = managed::choose_name(client, args.name, Kind::Webserver, APP).await?;
+    managed_service::prepare(client, &mut spec, &args.servers, &args.change).await?;
+    let name = managed_service::choose_name(client, args.name, Kind::Webserver, APP).await?;
     // A floating IP is of no use without the ports.
     let code = if args.publish.is_empty() && args.vip.is_none() {
         add_with_free_ports(client, &name, spec, &args.change).await?
     } else {
-        noun::add(client, ResourceRef { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
+        resource::add(client, ResourceRef { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
     };
     match args.servers.len() {
         _ if args.change.dry_run => {}
-        1 => noun::wait_for_container(client, &name).await?,
+        1 => resource::wait_for_container(client, &name).await?,
         _ => {
-            instances::wait_until_ready(client, ResourceRef { kind: Kind::Webserver, name: &name }, &args.servers).await?;
-            say::done(&format!("{name} running on {}", join_cell(&args.servers)));
+            placement::wait_until_ready(client, ResourceRef { kind: Kind::Webserver, name: &name }, &args.servers).await?;
+            message::done(&format!("{name} running on {}", join_cell(&args.servers)));
         }
     }
     Ok(code)
@@ -227,14 +220,14 @@ async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, 
     // The first alone, the second alone, none.
     for publish in [&all[..], &all[1..], &all[..1], &[]] {
         spec.publish = publish.to_vec();
-        match noun::add(client, ResourceRef { kind: Kind::Webserver, name }, &spec, change).await {
+        match resource::add(client, ResourceRef { kind: Kind::Webserver, name }, &spec, change).await {
             Err(error) if error.kind == ErrorKind::Conflict && !publish.is_empty() => why = why.or(Some(error.message)),
             Err(error) => return Err(error),
             Ok(code) => {
                 let left: Vec<String> = publish.iter().map(|port| port.host.to_string()).collect();
                 let reached =
                     if left.is_empty() { "at its own address only".to_owned() } else { format!("at port {}", left.join(", ")) };
-                why.iter().for_each(|why| say::note(&format!("{why}; {name} is reached {reached}")));
+                why.iter().for_each(|why| message::note(&format!("{why}; {name} is reached {reached}")));
                 return Ok(code);
             }
         }

@@ -1,8 +1,8 @@
 //! Which arguments name things of the cluster, and the names that there are.
 
 use api::{
-    noun::Kind,
     path::{self, APPS, CONTAINERS, IMAGES, JOBS, SERVERS, TOKENS, VOLUMES},
+    resource::Kind,
 };
 use clap::Arg;
 use serde::Deserialize;

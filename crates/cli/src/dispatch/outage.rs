@@ -1,6 +1,6 @@
 //! Commands on a server whose manager is unreachable: `ls`, `ps`, `logs` and `exec` go to the server's agent, and others fail quickly.
 
-use crate::{args::Command, say};
+use crate::{args::Command, output::message};
 use api::{Error, Kind, Result, Target, path, view::ContainerView};
 use std::time::Duration;
 use tokio::{
@@ -29,12 +29,12 @@ pub async fn choose_client(manager: Client, command: &mut Command) -> Result<Cli
     let note = format!("{}: showing only the containers of this server, {server}", error.message);
     match command {
         Command::Ls(args) if args.list.watch => return Err(error),
-        Command::Ls(_) | Command::Ps(_) => say::note(&note),
+        Command::Ls(_) | Command::Ps(_) => message::note(&note),
         Command::Logs(args) => {
             let containers: Vec<ContainerView> = agent.get(path::CONTAINERS).await?;
             let targets: Vec<String> = args.targets.iter().flat_map(|target| local_instances(target, &containers)).collect();
             if std::mem::replace(&mut args.targets, targets.clone()) != targets {
-                say::note(&note);
+                message::note(&note);
             }
         }
         Command::Exec(_) => {}

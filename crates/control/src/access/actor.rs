@@ -4,7 +4,7 @@ use super::table::{Permit, Verb};
 use crate::admit::image;
 use api::{
     ClusterState, Error, Result,
-    access::{ApiGrant, Role},
+    cluster::access::{ApiGrant, Role},
     spec::{JobSpec, OnChange, PodTemplate, Probe},
     view::{ServiceView, UpgradeRequest},
 };

@@ -1,6 +1,6 @@
 //! The table verb × role, and the verb of each route. A route that is not listed here is for administrators only.
 
-use api::access::Role;
+use api::cluster::access::Role;
 
 /// A cell of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

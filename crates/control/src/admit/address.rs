@@ -3,9 +3,9 @@
 use super::container;
 use api::{
     ClusterState, Error, Name, Result,
-    noun::{Kind, Network, Spec, network::DEFAULT},
+    cluster::server::ServerSpec,
     plan::Owner,
-    server::ServerSpec,
+    resource::{Kind, Network, Spec, network::DEFAULT},
     spec::{ContainerSpec, NetworkMode, Power},
 };
 use ipnet::Ipv4Net;

@@ -1,6 +1,6 @@
 //! Admission of backends: one that is added to a site or a load balancer must name something that exists.
 
-use api::{ClusterState, Error, Name, Result, noun::Spec};
+use api::{ClusterState, Error, Name, Result, resource::Spec};
 use plan::MissingBackend;
 
 /// Most names in a hint.
@@ -16,7 +16,8 @@ pub fn check(state: &ClusterState, discovered: &discovery::State, name: &Name, s
 fn missing_backend_error(missing: &MissingBackend<'_>) -> Error {
     let MissingBackend { place, name, is_service, known, is_other_kind } = missing;
     let (kind, list) = if *is_service { ("service", "roost service list") } else { ("job or container", "roost ls") };
-    let mut near: Vec<_> = known.iter().filter_map(|other| Some((api::suggest::typing_errors(name, other)?, *other))).collect();
+    let mut near: Vec<_> =
+        known.iter().filter_map(|other| Some((api::error::suggest::typing_errors(name, other)?, *other))).collect();
     near.sort_unstable();
     let near: Vec<&str> = near.into_iter().take(SUGGESTIONS_MAX).map(|(_, other)| other).collect();
     let hint = match (is_other_kind, is_service) {

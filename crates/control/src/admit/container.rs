@@ -3,18 +3,17 @@
 use super::{image, place, references};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
+    cluster::server::Liveness,
     plan::Owner,
-    server::Liveness,
-    spec::{ContainerSpec, NetworkMode, PodTemplate, Restart},
-    validate,
+    spec::{ContainerSpec, NetworkMode, PodTemplate, Restart, validate},
     view::LimitsRequest,
 };
 use std::sync::Arc;
 
 /// Checks a new container and fills in what was left open.
 pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
-    plan::data::share_volumes(state, &mut spec)?;
-    plan::data::check_container(state, &spec)?;
+    plan::storage::locality::share_volumes(state, &mut spec)?;
+    plan::storage::locality::check_container(state, &spec)?;
     let mut template = spec.template.as_ref().clone();
     plan::choose_ports(state, &mut template, &spec.name, plan::PortScope::On(spec.server.as_ref()));
     validate::check(validate::pod(&template))?;
@@ -55,7 +54,7 @@ pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> 
 /// meant of that one. What it publishes is looked for there too (`curl localhost:8080`), so it goes there if it can.
 pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
     references::check_no_rendered_files(&spec.template)?;
-    let is_held = |volume: &str| !plan::data::holders(state, volume).is_empty();
+    let is_held = |volume: &str| !plan::storage::locality::holders(state, volume).is_empty();
     let open = spec.server.is_none() && spec.address.is_none() && !spec.template.volumes().any(is_held);
     let Some(here) = here.filter(|_| open) else {
         return create(state, spec.clone(), now);
@@ -184,7 +183,7 @@ pub(super) fn check_address(state: &ClusterState, spec: &ContainerSpec) -> Resul
         )));
     }
     let mut homes = state.servers.values().filter(|server| server.subnet.contains(&address));
-    let fits = |server: &&Arc<api::server::ServerSpec>| spec.server.as_ref().is_none_or(|name| *name == server.name);
+    let fits = |server: &&Arc<api::cluster::server::ServerSpec>| spec.server.as_ref().is_none_or(|name| *name == server.name);
     let Some(home) = homes.find(fits) else {
         let subnets = match spec.server.as_ref().and_then(|name| state.servers.get(name)) {
             Some(server) => format!("{} on {}", server.subnet, server.name),

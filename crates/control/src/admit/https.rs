@@ -5,11 +5,11 @@
 
 use api::{
     Error, Name, Result, Timestamp,
-    noun::{Lb, Record, Secret, Spec, Tls, Webserver, webserver::REDIRECT},
+    resource::{Lb, Record, Secret, Spec, Tls, Webserver, webserver::REDIRECT},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use std::{collections::BTreeMap, sync::Arc};
-use wire::site::{self, CertificateFile, ascii_host, ascii_url};
+use wire::certificates::site::{self, CertificateFile, ascii_host, ascii_url};
 
 /// Decrypts a stored key.
 type Decrypt<'a> = &'a dyn Fn(&Secret) -> Result<String>;

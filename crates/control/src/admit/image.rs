@@ -59,8 +59,8 @@ pub fn deletion_blocker(state: &ClusterState, record: &ImageRecord) -> Option<St
 
 /// The digests of the images that database instances could be rolled back to, each with its instance.
 pub fn rollback_images(state: &ClusterState) -> impl Iterator<Item = (&api::Name, &str)> {
-    state.records.of_kind(api::noun::Kind::Db).filter_map(|record| {
-        let api::noun::Spec::Db(db) = &record.spec else { return None };
+    state.records.of_kind(api::resource::Kind::Db).filter_map(|record| {
+        let api::resource::Spec::Db(db) = &record.spec else { return None };
         Some((&record.name, db.upgrades.previous.as_ref()?.image.digest.as_deref()?))
     })
 }
@@ -109,8 +109,8 @@ pub fn resolve(state: &ClusterState, template: &mut PodTemplate) -> Result<()> {
             // One flag, and what it means depends on the kind.
             container.system.privileged |= std::mem::take(&mut container.rights.privileged);
         }
-        api::validate::check(container.system.validate(container.kind))?;
-        api::validate::check(api::validate::system_container(container))?;
+        api::spec::validate::check(container.system.validate(container.kind))?;
+        api::spec::validate::check(api::spec::validate::system_container(container))?;
         if let Some(signal) = container.tuning.stop_signal.as_ref().filter(|signal| base::signals::number(signal).is_none()) {
             return Err(Error::usage(format!("{signal:?} is not a signal: write it as TERM, SIGQUIT or 15")));
         }
@@ -119,5 +119,5 @@ pub fn resolve(state: &ClusterState, template: &mut PodTemplate) -> Result<()> {
             return Err(Error::usage(format!("image {image} names no program to run: give a command behind it")));
         }
     }
-    api::validate::check(api::validate::system_pod(template))
+    api::spec::validate::check(api::spec::validate::system_pod(template))
 }

@@ -1,14 +1,13 @@
 //! Admission of jobs: made, scaled, upgraded, rolled back.
 
-use super::{attach, container, image, place, references};
-use crate::commits;
+use super::{container, image, network_attach, place, references};
+use crate::image_commit;
 use api::{
     ClusterState, Error, Name, Result, Span, Target, Timestamp,
+    cluster::server::Liveness,
     image::{ImageRecord, normalise},
     plan::{Home, JobPlan, Owner},
-    server::Liveness,
-    spec::{ContainerSpec, EmptiedSlot, JobRevision, JobSpec, Offers, PodTemplate, ProjectedFile},
-    validate,
+    spec::{ContainerSpec, EmptiedSlot, JobRevision, JobSpec, Offers, PodTemplate, ProjectedFile, validate},
     view::{JobRequest, ScaleRequest, UpgradeRequest},
 };
 use std::sync::Arc;
@@ -19,7 +18,7 @@ pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Resu
     let (mut template, base_name) = template_from_base(state, &request)?;
     let name = request.name.map_or(base_name, Ok)?;
     plan::choose_ports(state, &mut template, &name, plan::PortScope::Everywhere);
-    plan::data::carry_volumes(state, None, &mut template);
+    plan::storage::locality::carry_volumes(state, None, &mut template);
     let vip = request.vip.map(|vip| plan::virtual_address(state, vip, &template)).transpose()?;
     let spec = JobSpec {
         name,
@@ -69,7 +68,7 @@ pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Resu
 
 /// The servers to which the slots of a new job go because their data is there. `base` is the container or image that it is made of.
 pub fn homes(state: &ClusterState, spec: &JobSpec, base: &str) -> Result<Vec<Home>> {
-    plan::data::initial_homes(state, spec, state.containers.get(base).map(|container| &container.name))
+    plan::storage::locality::initial_homes(state, spec, state.containers.get(base).map(|container| &container.name))
 }
 
 /// No job has this name, and no container but the job's own base: the two share it, and the name's address is the job's.
@@ -111,7 +110,7 @@ fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(Pod
 fn job_template_from_container(template: &PodTemplate) -> PodTemplate {
     let mut template = template.clone();
     template.containers.iter_mut().for_each(|container| container.restarts_max = None);
-    attach::clear_addresses(&mut template);
+    network_attach::clear_addresses(&mut template);
     template
 }
 
@@ -128,7 +127,7 @@ pub fn with_committed_base(state: &ClusterState, base: &str, image: &ImageRecord
     seen.images.insert(image.name.clone(), Arc::new(image.clone()));
     let name = seen.containers.keys().find(|name| name.as_str() == base).cloned();
     if let Some(spec) = name.and_then(|name| seen.containers.get_mut(&name)) {
-        let template = commits::with_image(&spec.template, image);
+        let template = image_commit::with_image(&spec.template, image);
         *spec = Arc::new(ContainerSpec { template, ..spec.as_ref().clone() });
     }
     seen
@@ -172,7 +171,7 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: 
     validate::check(validate::job(&fresh))?;
     // A job that was added without instances looks for its data now.
     if !state.job_plans.contains_key(&spec.name) {
-        plan::data::initial_homes(state, &fresh, None)?;
+        plan::storage::locality::initial_homes(state, &fresh, None)?;
     }
     if count > spec.count || fresh.placement != spec.placement {
         check_placeable(state, &fresh, now)?;
@@ -188,7 +187,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
         None => upgraded_template(state, spec, in_force, request)?,
     };
     plan::check_platform(state, &template, &spec.placement.servers)?;
-    plan::data::carry_volumes(state, plan::template_of(spec, in_force).map(AsRef::as_ref), &mut template);
+    plan::storage::locality::carry_volumes(state, plan::template_of(spec, in_force).map(AsRef::as_ref), &mut template);
     let mut fresh = spec.clone();
     if let Some(interval) = request.interval {
         fresh.update.interval = interval;
@@ -199,7 +198,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     // What was in force before has proved itself, and whoever goes back to it is in a hurry.
     fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let failed = in_force != spec.revision;
-    fresh.follow = plan::follow::after_upgrade(state, spec, &template, request.rollback.is_some());
+    fresh.follow = plan::workload::follow_tag::after_upgrade(state, spec, &template, request.rollback.is_some());
     let history = JobRevision { revision: spec.revision, template: Arc::clone(&spec.template), until: now, failed };
     fresh.history.push(history);
     while fresh.history.len() > JobSpec::HISTORY_MAX {
@@ -226,7 +225,7 @@ pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timesta
     let Some(home) = homes.into_iter().find(|home| home.slot == slot) else {
         return Err(Error::conflict(format!("{display} has no volumes that it could wait for")));
     };
-    if let Some(volume) = plan::volume::local(state, &spec.template).find(|name| state.volumes.contains_key(*name)) {
+    if let Some(volume) = plan::storage::volume::local(state, &spec.template).find(|name| state.volumes.contains_key(*name)) {
         return Err(Error::conflict(format!("volume {volume} exists once in the cluster, so {display} cannot get an empty one"))
             .hint(format!("see: roost volume show {volume}")));
     }

@@ -2,7 +2,7 @@
 
 use api::{
     ClusterState, Error, Name, Result,
-    noun::{Kind, Record, Spec},
+    resource::{Kind, Record, Spec},
     spec::{OnChange, PodTemplate, Source},
 };
 

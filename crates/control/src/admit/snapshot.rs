@@ -1,7 +1,7 @@
 //! Snapshots of containers: their names, and going back to one.
 
 use super::container;
-use crate::{commits, proxy};
+use crate::{image_commit, proxy};
 use api::{ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ const MAX_NAME_LEN: usize = 64;
 
 /// A name typed for a new snapshot, or the first free one of `snap0`, `snap1`….
 pub fn choose_name(state: &ClusterState, container: &Name, asked: Option<&str>) -> Result<String> {
-    let taken = |name: &str| state.images.contains_key(&commits::snapshot_name(container, name));
+    let taken = |name: &str| state.images.contains_key(&image_commit::snapshot_name(container, name));
     let Some(asked) = asked else {
         let free = (0..).map(|number: u32| format!("snap{number}")).find(|name| !taken(name));
         return free.ok_or_else(|| Error::failed("all names are taken"));
@@ -62,7 +62,7 @@ pub fn restore(state: &ClusterState, spec: &ContainerSpec, image: &ImageRecord, 
                 .hint(format!("first: roost server undrain {server}")));
         }
     }
-    let mut fresh = ContainerSpec { template: commits::with_image(&spec.template, image), ..spec.clone() };
+    let mut fresh = ContainerSpec { template: image_commit::with_image(&spec.template, image), ..spec.clone() };
     if let Some(placement) = placement {
         fresh.server = Some(placement.server.clone());
         fresh.address = Some(placement.address);

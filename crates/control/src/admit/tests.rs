@@ -2,14 +2,14 @@
 
 use super::{
     container, image, job,
-    publish::{self, Request},
+    published_ports::{self, Request},
     snapshot,
 };
 use api::{
     Bytes, ClusterState, Kind, Name, Result, Timestamp,
+    cluster::server::{Liveness, ServerFacts, ServerSpec},
     image::{COMMIT_LABEL, ImageRecord, SNAPSHOT_LABEL},
     plan::{ContainerPlan, JobPlan, Placement, Rollout, RolloutState, Wanted},
-    server::{Liveness, ServerFacts, ServerSpec},
     spec::{ContainerKind, ContainerSpec, ContainerTemplate, JobSpec, PodTemplate, Power, Protocol, PublishedPort, Restart},
     view::{JobRequest, LimitsRequest, ScaleRequest, UpgradeRequest},
 };
@@ -337,7 +337,7 @@ fn port_changes_create_no_revision_and_survive_a_rollback() {
     let spec =
         job::upgrade(&state, &spec, &UpgradeRequest { command: Some(vec!["/b".into()]), ..Default::default() }, NOW).unwrap();
     let port = |host, container| PublishedPort { host, container, count: 1, protocol: Protocol::Tcp, address: None };
-    let change = |spec: &JobSpec, port, remove| publish::job(&state, spec, Request { port, remove });
+    let change = |spec: &JobSpec, port, remove| published_ports::job(&state, spec, Request { port, remove });
     let open = change(&spec, port(8080, 80), false).unwrap();
     assert_eq!((open.revision, open.template.publish.as_slice()), (spec.revision, &[port(8080, 80)][..]));
     assert_eq!(change(&open, port(8080, 80), false).unwrap(), open, "twice is once");
@@ -365,8 +365,8 @@ fn image_of_c1(named: Option<&str>, digest: &str) -> ImageRecord {
     config.labels.insert(COMMIT_LABEL.to_owned(), "c1".to_owned());
     config.labels.extend(named.map(|named| (SNAPSHOT_LABEL.to_owned(), named.to_owned())));
     let name = match named {
-        Some(named) => crate::commits::snapshot_name(&name("c1"), named),
-        None => crate::commits::commit_image_name("c1", digest),
+        Some(named) => crate::image_commit::snapshot_name(&name("c1"), named),
+        None => crate::image_commit::commit_image_name("c1", digest),
     };
     ImageRecord {
         name,
@@ -394,7 +394,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let used = &spec.template.containers[0].image;
     assert_eq!((used.name.as_str(), used.digest.as_deref()), (image.name.as_str(), Some(image.digest.as_str())));
     assert_eq!(cluster.containers["c1"].template.containers[0].image.name, "web", "the base stays as it is");
-    let base = crate::commits::base_of(&seen, &spec.template).unwrap();
+    let base = crate::image_commit::base_of(&seen, &spec.template).unwrap();
     assert_eq!(base.name.as_str(), "c1");
     // Made of the base afresh, it goes from one image to the other and back.
     let next = image_of_c1(None, "sha256:ffff");
@@ -406,7 +406,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let spec = job::upgrade(&seen, &spec, &back, NOW).unwrap();
     assert_eq!(spec.template.containers[0].image.digest.as_deref(), Some("sha256:0123456789abcdef"));
     // An image a person named is not looked at as a container's.
-    assert_eq!(crate::commits::base_of(&seen, &template("web", |_| {})), None);
+    assert_eq!(crate::image_commit::base_of(&seen, &template("web", |_| {})), None);
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! Admission of moves and copies of containers.
 
-use super::{attach, container, place};
+use super::{container, network_attach, place};
 use api::{
     Bytes, ClusterState, Error, InstanceId, Name, Result, Timestamp,
+    cluster::transfer::{Activity, Transfer, TransferProgress, TransferRequest, TransferState, TransferView},
     plan::{ContainerPlan, Owner, Placement},
-    spec::{ContainerSpec, Offers, PodTemplate, Power},
-    transfer::{Activity, Transfer, TransferProgress, TransferRequest, TransferState, TransferView},
-    validate,
+    spec::{ContainerSpec, Offers, PodTemplate, Power, validate},
 };
 use std::sync::Arc;
 
@@ -53,7 +52,7 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
         error: None,
     };
     let shared: Vec<_> =
-        source.template.volumes().filter(|name| plan::volume::is_shared(state, name)).map(str::to_owned).collect();
+        source.template.volumes().filter(|name| plan::storage::volume::is_shared(state, name)).map(str::to_owned).collect();
     let (request, source, target) =
         (request.clone(), source.clone(), if request.moves { target } else { spec_for_copy(target, &shared, now) });
     Ok(Transfer {
@@ -75,7 +74,7 @@ fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp)
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
     template.naming.aliases.clear();
-    attach::clear_addresses(template);
+    network_attach::clear_addresses(template);
     let mounts = template.containers.iter_mut().flat_map(|container| &mut container.mounts);
     for mount in mounts.filter(|mount| !mount.source.starts_with('/') && !shared.contains(&mount.source)) {
         mount.source = copy_name(&spec.name, &mount.source);
@@ -131,7 +130,7 @@ pub fn check_bandwidth(bandwidth: Option<Bytes>) -> Result<()> {
 /// Only the move of a volume changes the holder in its record.
 fn check_no_recorded_volumes(state: &ClusterState, Transfer { view, target, .. }: &Transfer) -> Result<()> {
     let TransferView { container, to, moves, .. } = view;
-    match plan::volume::local(state, &target.template).find(|name| state.volumes.contains_key(*name)) {
+    match plan::storage::volume::local(state, &target.template).find(|name| state.volumes.contains_key(*name)) {
         Some(volume) if *moves => Err(Error::conflict(format!("{container} follows its volume {volume}"))
             .hint(format!("use: roost volume move {volume} {to}"))),
         Some(volume) => Err(Error::conflict(format!("volume {volume} exists already: choose another name for the copy"))),
@@ -181,7 +180,7 @@ fn check_movable(state: &ClusterState, Transfer { view, source, .. }: &Transfer)
 /// Nothing on the target is overwritten, and no other transfer is about to create or remove one of these volumes.
 fn check_target_volumes_free(state: &ClusterState, transfer: &Transfer) -> Result<()> {
     let to = &transfer.view.to;
-    for volume in plan::volume::local(state, &transfer.target.template) {
+    for volume in plan::storage::volume::local(state, &transfer.target.template) {
         let has = |server: &Name, spec: &ContainerSpec| server == to && spec.template.volumes().any(|own| own == volume);
         if state.transfers.values().any(|other| has(&other.view.to, &other.target) || has(&other.view.from, &other.source)) {
             return Err(
@@ -203,8 +202,8 @@ fn check_volumes_unused(state: &ClusterState, server: &Name, template: &PodTempl
             Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
             Owner::Job(name) => state.jobs.get(name).and_then(|job| plan::template_of(job, placement.revision)),
         };
-        if let Some(volume) =
-            theirs.and_then(|theirs| plan::volume::local(state, theirs).find(|one| template.volumes().any(|own| own == *one)))
+        if let Some(volume) = theirs
+            .and_then(|theirs| plan::storage::volume::local(state, theirs).find(|one| template.volumes().any(|own| own == *one)))
         {
             let other = owner.instance_name(placement);
             return Err(Error::conflict(format!("volume {volume} on {server} is also used by {other}: remove that first")));

@@ -4,17 +4,17 @@
 //! own records, so both are read alike. Its secrets are encrypted with a new key, so that the cluster's key stays out of its repository.
 
 use super::recover;
-use crate::stored::encode;
+use crate::store_codec::encode;
 use api::{
     ClusterState, Error, Name, Result,
     backup::{Subject, contents::ManagerState},
-    key,
-    noun::{Kind, Secret, Spec},
+    cluster::store_key,
+    resource::{Kind, Secret, Spec},
     spec::PodTemplate,
 };
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use wire::seal::{Keys, SealKey};
+use wire::encryption::{Keys, SealKey};
 
 /// The configs and secrets that a template mounts.
 pub fn mounted_resources(template: &PodTemplate) -> BTreeSet<(Kind, &Name)> {
@@ -33,11 +33,11 @@ impl Store {
     }
 
     fn put_job(&mut self, state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
-        self.put(key::for_name(key::JOBS, name), state.jobs.get(name))?;
-        self.put(key::for_name(key::JOB_PLANS, name), state.job_plans.get(name))?;
+        self.put(store_key::for_name(store_key::JOBS, name), state.jobs.get(name))?;
+        self.put(store_key::for_name(store_key::JOB_PLANS, name), state.job_plans.get(name))?;
         // A job may share its name with the container that it was made from.
-        self.put(key::for_name(key::CONTAINERS, name), state.containers.get(name))?;
-        template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", key::VOLUMES), state.volumes.get(volume)))
+        self.put(store_key::for_name(store_key::CONTAINERS, name), state.containers.get(name))?;
+        template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", store_key::VOLUMES), state.volumes.get(volume)))
     }
 }
 
@@ -64,7 +64,7 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
         if resealed.is_none() {
             warnings.push(format!("the {} {name} of {subject} is not saved, because the manager cannot read it", kind.as_str()));
         }
-        store.put(key::for_resource(kind, name), resealed)?;
+        store.put(store_key::for_resource(kind, name), resealed)?;
     }
     let state = ManagerState { store: store.0, keys: own_key.to_hex(), authority: String::new(), authority_key: String::new() };
     Ok(((!state.store.is_empty()).then_some(state), warnings))

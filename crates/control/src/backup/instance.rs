@@ -4,12 +4,12 @@ use super::session::Session;
 use crate::{
     Control,
     http::write::{Decision, change},
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     ClusterState, Error, Name, Result,
     backup::{PROOF_LABEL, contents::Workload, session::Order},
-    key,
+    cluster::store_key,
     plan::{Placement, Wanted},
     spec::ContainerSpec,
 };
@@ -25,7 +25,7 @@ pub async fn wait_for_state(control: &Control, condition: impl Fn(&ClusterState)
 }
 
 pub async fn put(control: &Control, spec: &ContainerSpec) -> Result<()> {
-    change(control, false, |cached| Decision::default().put(cached, key::for_name(key::CONTAINERS, &spec.name), spec))
+    change(control, false, |cached| Decision::default().put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), spec))
         .await
         .map(drop)
 }
@@ -57,7 +57,7 @@ pub async fn remove_proofs(control: &Control, is_selected: impl Fn(&str) -> bool
         containers.values().filter(|spec| spec.template.labels.get(PROOF_LABEL).is_some_and(|backup| is_selected(backup)));
     for name in proofs.map(|spec| spec.name.clone()).collect::<Vec<Name>>() {
         change(control, false, |cached: &CachedState| {
-            Ok(Decision::default().delete(cached, key::for_name(key::CONTAINERS, &name)))
+            Ok(Decision::default().delete(cached, store_key::for_name(store_key::CONTAINERS, &name)))
         })
         .await?;
         wait_for_state(control, |state| !state.container_plans.contains_key(&name)).await;

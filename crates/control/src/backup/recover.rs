@@ -2,28 +2,27 @@
 
 use crate::{
     leader,
-    stored::{encode, store_error},
-    world::CachedState,
+    state_cache::CachedState,
+    store_codec::{encode, store_error},
 };
 use api::{
     ClusterState, Error, Kind, Result, Span,
     backup::{PROOF_LABEL, contents::ManagerState},
+    cluster::{server::ServerSpec, store_key},
     image::ImageRecord,
-    key,
-    noun::{Record, Spec},
-    server::ServerSpec,
+    resource::{Record, Spec},
     spec::ContainerSpec,
 };
 use bytes::Bytes;
 use imbl::OrdMap;
-pub use plan::backup::gather::{ServerContents, volume_name};
+pub use plan::backup::consolidate::{ServerContents, volume_name};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 use store::{Commit, Store};
-use wire::{identity::Authority, seal::SealKey};
+use wire::{encryption::SealKey, identity::Authority};
 
 /// What refers to things that no backup has: the log of events, pushed indexes, and transfers. Join tokens may have been spent.
-const DROPPED_PREFIXES: [&str; 4] = [key::WEBHOOKS, key::REGISTRY_MANIFESTS, key::TRANSFERS, key::TOKENS];
+const DROPPED_PREFIXES: [&str; 4] = [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::TOKENS];
 /// Instance ids that are skipped. Surviving servers may have instances that were made after the backup.
 const SKIPPED_IDS: u64 = 1 << 20;
 
@@ -67,9 +66,9 @@ impl RecoveredStore {
         state.containers = before.containers.into_iter().filter(|(_, spec)| lasts(spec)).collect();
         let specs = parts.values().flat_map(|part| &part.workloads).filter_map(|workload| workload.spec.clone());
         state.containers.extend(specs.map(|spec| (spec.name.clone(), spec)));
-        let mut notes = if gather { plan::backup::gather::consolidate(state, manager, parts)? } else { Vec::new() };
+        let mut notes = if gather { plan::backup::consolidate::consolidate(state, manager, parts)? } else { Vec::new() };
         if !gather {
-            plan::volume::pin_saved(state, &manager.name, parts);
+            plan::storage::volume::pin_saved(state, &manager.name, parts);
         }
         notes.extend(self.pause_backups());
         Ok(notes)
@@ -103,18 +102,18 @@ impl RecoveredStore {
     /// Writes it into an empty store. `age` is that of the restore point.
     pub async fn write(mut self, store: &dyn Store, age: Span) -> Result<()> {
         let state = self.state.clone();
-        self.replace(key::SERVERS, &state.servers)?;
-        self.replace(key::IMAGES, &state.images)?;
-        self.replace(key::CONTAINERS, &state.containers)?;
-        self.replace(key::CONTAINER_PLANS, &state.container_plans)?;
-        self.replace(key::JOBS, &state.jobs)?;
-        self.replace(key::JOB_PLANS, &state.job_plans)?;
-        self.replace(key::VOLUMES, &state.volumes)?;
-        self.entries.retain(|key, _| !key.starts_with(key::RESOURCES));
-        self.replace(key::APPS, &state.apps)?;
-        state.records.all().try_for_each(|record| self.put(key::for_resource(record.spec.kind(), &record.name), record))?;
-        self.put(key::NEXT_INSTANCE.to_owned(), &(state.next_instance + SKIPPED_IDS))?;
-        if let Some(record) = self.entries.get_mut(key::LEADER) {
+        self.replace(store_key::SERVERS, &state.servers)?;
+        self.replace(store_key::IMAGES, &state.images)?;
+        self.replace(store_key::CONTAINERS, &state.containers)?;
+        self.replace(store_key::CONTAINER_PLANS, &state.container_plans)?;
+        self.replace(store_key::JOBS, &state.jobs)?;
+        self.replace(store_key::JOB_PLANS, &state.job_plans)?;
+        self.replace(store_key::VOLUMES, &state.volumes)?;
+        self.entries.retain(|key, _| !key.starts_with(store_key::RESOURCES));
+        self.replace(store_key::APPS, &state.apps)?;
+        state.records.all().try_for_each(|record| self.put(store_key::for_resource(record.spec.kind(), &record.name), record))?;
+        self.put(store_key::NEXT_INSTANCE.to_owned(), &(state.next_instance + SKIPPED_IDS))?;
+        if let Some(record) = self.entries.get_mut(store_key::LEADER) {
             *record = leader::skip_epochs(record, age)?;
         }
         commit(store, self.entries).await

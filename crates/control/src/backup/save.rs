@@ -1,7 +1,7 @@
 //! Makes a restore point.
 
 use super::{BackupContext, Completion, definitions, session::Session};
-use crate::{Control, clock, keyring, stored::store_error};
+use crate::{Control, clock, keyring, store_codec::store_error};
 use api::{
     ClusterState, Error, Name, Result,
     backup::{
@@ -12,8 +12,8 @@ use api::{
 };
 use futures_util::future::join_all;
 use plan::backup::{
+    contents::{self, Part},
     omitted,
-    survey::{self, Part},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +25,11 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let (subject, time) = (&job.spec.subject, clock::now());
     let state = if *subject == Subject::Cluster { Some(export_store(&job.control).await?) } else { None };
     let cluster = state_unless_moving(job)?;
-    let servers = survey::servers(&cluster, subject)?;
+    let servers = contents::servers(&cluster, subject)?;
     let mut parts: BTreeMap<_, _> =
-        servers.iter().map(|server| (server.clone(), survey::part(&cluster, &job.spec, server))).collect();
+        servers.iter().map(|server| (server.clone(), contents::part(&cluster, &job.spec, server))).collect();
     let (lead, images, mut tags) =
-        (job.lead_server(&servers), survey::images(&cluster, subject, &parts), job.series().tags(time));
+        (job.lead_server(&servers), contents::images(&cluster, subject, &parts), job.series().tags(time));
     let (records, unreadable) = definitions::export(&cluster, subject, &job.control.secrets)?;
     let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;

@@ -1,17 +1,16 @@
 //! Starts the work that is due or asked for, and records how it ended.
 
-use super::{BackupContext, Completion, board::Entry, expire, instance, prove, restore::Restore, save};
+use super::{BackupContext, Completion, expire, instance, operations::Entry, restore::Restore, save, verify};
 use crate::{
     Control, clock,
     http::write::{Decision, change, wait_for_reports},
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     Error, Result,
     backup::{KEY_PREFIX, Outcome, Status},
-    event::ObjectKind,
-    key,
-    noun::Kind,
+    cluster::{event::ObjectKind, store_key},
+    resource::Kind,
 };
 use base::reconcile;
 use std::time::Duration;
@@ -102,7 +101,7 @@ impl BackupContext {
     }
 
     async fn prove(&self, entry: &Entry) -> Result<()> {
-        let outcome = self.run_step(entry, "proof", Box::pin(prove::run(self))).await;
+        let outcome = self.run_step(entry, "proof", Box::pin(verify::run(self))).await;
         instance::remove_proofs(&self.control, |backup| backup == self.name.as_str()).await?;
         self.update_status(|status| status.proof = Some(outcome.clone())).await
     }
@@ -149,7 +148,7 @@ impl BackupContext {
             edit(&mut status);
             Decision { guards: vec![self.control.leader.guard()], ..Decision::default() }.put(
                 cached,
-                key::for_name(KEY_PREFIX, &self.name),
+                store_key::for_name(KEY_PREFIX, &self.name),
                 &status,
             )
         });

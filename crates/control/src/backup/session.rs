@@ -10,7 +10,7 @@ use api::{
     },
 };
 use serde::de::DeserializeOwned;
-use wire::dialogue::{self, Incoming, Outgoing};
+use wire::framing::json_channel::{self, Incoming, Outgoing};
 
 /// Longest wait for a repository to open. A hung mount is noticed here, before any container is touched.
 const OPEN_TIMEOUT: Span = Span::seconds(120);
@@ -31,7 +31,7 @@ impl<'a> Session<'a> {
         let state = job.cluster_state();
         admit::container::check_server_alive(&state, server)?;
         let stream = proxy::agent(&job.control, &state, server)?.upgrade(PATH, access).await;
-        let (replies, orders) = dialogue::split(stream.map_err(|error| with_server_name(server, error))?);
+        let (replies, orders) = json_channel::split(stream.map_err(|error| with_server_name(server, error))?);
         Ok(Self { job, server: server.clone(), replies, orders })
     }
 

@@ -1,7 +1,7 @@
 //! Events on disk: an object of JSON a line, in a file and its predecessor. Safe against the death of the manager; what a power cut takes
 //! is lost.
 
-use api::event::Event;
+use api::cluster::event::Event;
 use std::{
     collections::VecDeque,
     fs::{self, File},
@@ -72,7 +72,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::{Timestamp, event::ObjectKind};
+    use api::{Timestamp, cluster::event::ObjectKind};
 
     fn event(sequence: u64) -> Event {
         Event { sequence, at: Timestamp(sequence), noun: ObjectKind::Job, name: "web".to_owned(), message: "scaled".to_owned() }

@@ -1,15 +1,17 @@
 //! What agents ask: what they must be; and what they say: what they are.
 
 use super::{servers::CERTIFICATE_DAYS, write::Decision};
-use crate::{Control, access, events::Events, session};
+use crate::{Control, access, agent_session, events::Events};
 use api::{
     ClusterState, Error, Name,
-    event::ObjectKind,
-    key,
-    mesh::Member,
+    cluster::{
+        event::ObjectKind,
+        server::{ServerFacts, ServerSpec},
+        store_key,
+    },
+    network::mesh::Member,
     path,
     report::{Health, InstanceReport, Phase, Report},
-    server::{ServerFacts, ServerSpec},
     view::ChangeSummary,
 };
 use axum::{
@@ -125,7 +127,7 @@ async fn hello(
     if fresh == **spec {
         return Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }));
     }
-    let writes = Decision::default().put(&cached, key::for_name(key::SERVERS, &fresh.name), &fresh)?;
+    let writes = Decision::default().put(&cached, store_key::for_name(store_key::SERVERS, &fresh.name), &fresh)?;
     let commit = store::Commit { guards: writes.guards, writes: writes.writes };
     match control.store.commit(commit).await {
         Ok(revision) => {
@@ -133,7 +135,7 @@ async fn hello(
             control.wake_planner.wake();
             Ok(Json(ChangeSummary { revision, unchanged: false, summary: Vec::new() }))
         }
-        Err(error @ store::StoreError::Refused { .. }) => Err(crate::stored::store_error(error).into()),
+        Err(error @ store::StoreError::Refused { .. }) => Err(crate::store_codec::store_error(error).into()),
         // What it can do is written down another time. Until then it is to be heard and told all the same.
         Err(error) => {
             tracing::warn!(server = %spec.name, %error, "what a server has is not written down");
@@ -170,7 +172,7 @@ async fn assignment(
         control.heartbeats.set_key(&spec.name, heartbeat::Key::from_hex(text)?);
     }
     control.heartbeats.record_contact(&spec.name);
-    Ok(wire::server::ndjson(session::assignments(control, spec.name.clone())).into_response())
+    Ok(wire::server::ndjson(agent_session::assignments(control, spec.name.clone())).into_response())
 }
 
 async fn report(

@@ -6,9 +6,11 @@ use super::{
     watch::{WatchQuery, watch},
     write::{Decision, DryRun, RemoveQuery, change, wait_for_reports, wait_until_name_free, wait_until_planned},
 };
-use crate::{Control, access::Actor, admit, clock, ports, proxy, view, world::CachedState};
+use crate::{Control, access::Actor, admit, clock, host_ports, proxy, state_cache::CachedState, view};
 use api::{
-    ClusterState, Error, Name, Span, Target, key, path,
+    ClusterState, Error, Name, Span, Target,
+    cluster::store_key,
+    path,
     report::Phase,
     spec::{ContainerSpec, Power},
     view::{ChangeSummary, ContainerDetail, ContainerRequest, ContainerView, InstanceState, LimitsRequest},
@@ -20,7 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use plan::data::warnings;
+use plan::storage::locality::warnings;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -103,7 +105,7 @@ async fn create(
     Body(request): Body<ContainerRequest>,
 ) -> JsonResult<ChangeSummary> {
     let here = caller_server(&control.cache.current().state, &who);
-    ports::refresh(&control, &request.spec.template.publish, request.spec.server.as_ref()).await;
+    host_ports::refresh(&control, &request.spec.template.publish, request.spec.server.as_ref()).await;
     wait_until_name_free(&control, &request.spec.name).await;
     // The servers' reports say where the container's volumes are.
     if request.spec.template.volumes().next().is_some() {
@@ -113,7 +115,7 @@ async fn create(
         let spec = admit::container::create_near(&cached.state, &request.spec, here.as_ref(), clock::now())?;
         let mut decision = Decision::with_summary(format!("make container {}", spec.name));
         decision.summary.extend(warnings::create_container(&cached.state, &spec, here.as_ref()));
-        decision.put(cached, key::for_name(key::CONTAINERS, &spec.name), &spec)
+        decision.put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), &spec)
     });
     let changed = changed.await?;
     if !request.dry_run {
@@ -182,7 +184,7 @@ async fn update(
         }
         Decision::with_summary(format!("{what} container {target}")).put(
             cached,
-            key::for_name(key::CONTAINERS, &spec.name),
+            store_key::for_name(store_key::CONTAINERS, &spec.name),
             &fresh,
         )
     });
@@ -285,7 +287,7 @@ async fn limits(
         }
         Decision::with_summary(format!("change the limits of container {target}")).put(
             cached,
-            key::for_name(key::CONTAINERS, &spec.name),
+            store_key::for_name(store_key::CONTAINERS, &spec.name),
             &fresh,
         )
     });
@@ -313,16 +315,16 @@ async fn rename(
         admit::references::check_renamable(&cached.state, &spec.name)?;
         let fresh = ContainerSpec { name: request.to.clone(), ..spec.as_ref().clone() };
         let mut decision = Decision::with_summary(format!("rename container {} to {}", spec.name, fresh.name))
-            .delete(cached, key::for_name(key::CONTAINERS, &spec.name))
-            .put(cached, key::for_name(key::CONTAINERS, &fresh.name), &fresh)?;
+            .delete(cached, store_key::for_name(store_key::CONTAINERS, &spec.name))
+            .put(cached, store_key::for_name(store_key::CONTAINERS, &fresh.name), &fresh)?;
         if let Some(schedule) = cached.schedules.get(&spec.name) {
-            let [from, to] = [&spec.name, &fresh.name].map(|name| key::for_name(key::SCHEDULES, name));
+            let [from, to] = [&spec.name, &fresh.name].map(|name| store_key::for_name(store_key::SCHEDULES, name));
             decision = decision.delete(cached, from).put(cached, to, schedule.as_ref())?;
         }
         match cached.state.container_plans.get(&spec.name) {
-            Some(plan) => decision.delete(cached, key::for_name(key::CONTAINER_PLANS, &spec.name)).put(
+            Some(plan) => decision.delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, &spec.name)).put(
                 cached,
-                key::for_name(key::CONTAINER_PLANS, &fresh.name),
+                store_key::for_name(store_key::CONTAINER_PLANS, &fresh.name),
                 plan.as_ref(),
             ),
             None => Ok(decision),
@@ -352,7 +354,7 @@ pub async fn remove(
         }
         let mut decision = Decision::with_summary(format!("remove container {target}"));
         decision.summary.extend(warnings::remove_container(&cached.state, &spec));
-        Ok(decision.delete(cached, key::for_name(key::CONTAINERS, &spec.name)))
+        Ok(decision.delete(cached, store_key::for_name(store_key::CONTAINERS, &spec.name)))
     });
     let changed = changed.await?;
     if let Some(view) = before.filter(|_| query.force && !query.dry_run) {

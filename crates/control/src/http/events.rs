@@ -2,7 +2,7 @@
 
 use super::JsonResult;
 use crate::{Control, clock};
-use api::{Target, event::Event, path, view::Explanation};
+use api::{Target, cluster::event::Event, path, view::Explanation};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -49,6 +49,6 @@ async fn why(State(control): State<Control>, Path(target): Path<String>) -> Json
         &control,
         &state,
         &target,
-        plan::shared::explain(&state, &target, plan::why(&state, &target, clock::now()))?,
+        plan::storage::shared::explain(&state, &target, plan::why(&state, &target, clock::now()))?,
     )))
 }

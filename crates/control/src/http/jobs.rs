@@ -11,13 +11,15 @@ use crate::{
     access::{Actor, Verb},
     admit,
     clock::now,
-    ports, view,
-    world::CachedState,
+    host_ports,
+    state_cache::CachedState,
+    view,
 };
 use api::{
     Error, Name,
+    cluster::store_key,
     image::ImageRecord,
-    key, path,
+    path,
     spec::JobSpec,
     view::{ChangeSummary, JobCreated, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
@@ -27,7 +29,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use plan::data::warnings;
+use plan::storage::locality::warnings;
 use std::sync::Arc;
 use wire::server::{ApiError, Body};
 
@@ -99,7 +101,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
     // What cannot be is refused before anything is read.
     let spec = admit::job::create(&state, request.clone(), now())?;
     admit::references::check_avoided_exist(&state, &spec)?;
-    ports::refresh(&control, &spec.template.publish, None).await;
+    host_ports::refresh(&control, &spec.template.publish, None).await;
     if !spec.template.publish.is_empty() {
         admit::job::create(&control.cache.current().state, request.clone(), now())?;
     }
@@ -115,7 +117,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
         let seen = seen.as_ref().unwrap_or(&cached.state);
         let mut decision = Decision::with_summary(format!("make job {} of {} instances", spec.name, spec.count));
         decision.summary.extend(warnings::create_job(seen, &spec, &admit::job::homes(seen, &spec, &request.base)?));
-        with_image(decision, cached, image.as_ref())?.put(cached, key::for_name(key::JOBS, &spec.name), &spec)
+        with_image(decision, cached, image.as_ref())?.put(cached, store_key::for_name(store_key::JOBS, &spec.name), &spec)
     });
     Ok(Json(JobCreated { changed: changed.await?, name: spec.name }))
 }
@@ -123,7 +125,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
 /// The image is named in the same commit as what needs it.
 fn with_image(decision: Decision, cached: &CachedState, image: Option<&ImageRecord>) -> api::Result<Decision> {
     match image {
-        Some(image) => decision.put(cached, format!("{}{}", key::IMAGES, image.name), image),
+        Some(image) => decision.put(cached, format!("{}{}", store_key::IMAGES, image.name), image),
         None => Ok(decision),
     }
 }
@@ -141,7 +143,7 @@ async fn scale(
         }
         let mut decision = Decision::with_summary(format!("scale job {name} from {} to {}", spec.count, fresh.count));
         decision.summary.extend(warnings::scale_job(&cached.state, &fresh, spec.count));
-        decision.put(cached, key::for_name(key::JOBS, &name), &fresh)
+        decision.put(cached, store_key::for_name(store_key::JOBS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
@@ -165,7 +167,7 @@ async fn upgrade(
         actor.may_control(&fresh.template)?;
         let mut decision = Decision::with_summary(format!("upgrade job {name} to revision {}", fresh.revision));
         decision.summary.extend(warnings::upgrade_job(seen.as_ref().unwrap_or(&cached.state), &fresh));
-        with_image(decision, cached, image.as_ref())?.put(cached, key::for_name(key::JOBS, &name), &fresh)
+        with_image(decision, cached, image.as_ref())?.put(cached, store_key::for_name(store_key::JOBS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
@@ -180,12 +182,12 @@ async fn recommit_base(control: &Control, name: &Name, request: &UpgradeRequest)
     let spec = find(&state, name)?;
     let in_force = plan::effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref));
     let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
-    let Some(base) = crate::commits::base_of(&state, template) else { return Ok(None) };
+    let Some(base) = crate::image_commit::base_of(&state, template) else { return Ok(None) };
     let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
     // Alone, its name could also mean the job that was made of it.
     let there = base.slot.is_some() || state.containers.contains_key(&base.name);
     let subject = match there {
-        true => crate::commits::resolve_subject(&state, &base),
+        true => crate::image_commit::resolve_subject(&state, &base),
         false => Err(Error::not_found(format!("no container {base}"))),
     };
     match subject {
@@ -207,7 +209,7 @@ async fn start_empty(
     let changed = change(&control, query.dry_run, |cached| {
         let fresh = admit::job::start_empty(&cached.state, find(&cached.state, &name)?, slot, at)?;
         let what = format!("let {name}/{slot} begin with empty volumes");
-        Decision::with_summary(what).put(cached, key::for_name(key::JOBS, &name), &fresh)
+        Decision::with_summary(what).put(cached, store_key::for_name(store_key::JOBS, &name), &fresh)
     });
     let changed = changed.await?;
     if !query.dry_run {
@@ -223,13 +225,14 @@ async fn delete(
 ) -> JsonResult<ChangeSummary> {
     let changed = change(&control, query.dry_run, |cached| {
         let spec = find(&cached.state, &name)?;
-        let mut decision = Decision::with_summary(format!("delete job {name}")).delete(cached, key::for_name(key::JOBS, &name));
+        let mut decision =
+            Decision::with_summary(format!("delete job {name}")).delete(cached, store_key::for_name(store_key::JOBS, &name));
         decision.summary.extend(warnings::delete_job(&cached.state, spec));
-        let Some(record) = plan::data::deleted_job_record(&cached.state, spec, now()) else { return Ok(decision) };
-        for expired in plan::data::expired_records(&cached.state, &name) {
-            decision = decision.delete(cached, key::for_name(key::DELETED_JOBS, expired));
+        let Some(record) = plan::storage::locality::deleted_job_record(&cached.state, spec, now()) else { return Ok(decision) };
+        for expired in plan::storage::locality::expired_records(&cached.state, &name) {
+            decision = decision.delete(cached, store_key::for_name(store_key::DELETED_JOBS, expired));
         }
-        decision.put(cached, key::for_name(key::DELETED_JOBS, &name), &record)
+        decision.put(cached, store_key::for_name(store_key::DELETED_JOBS, &name), &record)
     });
     Ok(Json(changed.await?))
 }

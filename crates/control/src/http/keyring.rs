@@ -10,9 +10,11 @@ use crate::{
 };
 use api::{
     Error, Result,
-    event::ObjectKind,
-    key,
-    keyring::{Keyring, KeyringView, Passphrase, Request},
+    cluster::{
+        event::ObjectKind,
+        keyring::{Keyring, KeyringView, Passphrase, Request},
+        store_key,
+    },
     path,
     view::ChangeSummary,
 };
@@ -24,7 +26,7 @@ use axum::{
 use base::supervise::Scope;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use wire::{seal::recovery, server::Body};
+use wire::{encryption::recovery, server::Body};
 
 /// Fewest characters of a passphrase: whoever has a copy of the store can guess without limit.
 const PASSPHRASE_MIN: usize = 12;
@@ -57,7 +59,7 @@ async fn show(State(control): State<Control>) -> JsonResult<KeyringView> {
         locked,
         records: all.len(),
         pending: all.iter().filter(|(_, moved)| ring.requested.is_some() || moved.value.is_some()).count(),
-        unreadable: unreadable.map(|(entry, _)| entry.key.trim_start_matches(key::RESOURCES).to_owned()).collect(),
+        unreadable: unreadable.map(|(entry, _)| entry.key.trim_start_matches(store_key::RESOURCES).to_owned()).collect(),
     }))
 }
 
@@ -82,7 +84,11 @@ async fn rotate(State(control): State<Control>, Query(query): Query<RotateKeyrin
             Ok(_) if ring.is_rotating() => return Ok(Decision::unchanged("a rotation is under way")),
             Ok(_) => (Request::Rotate, "encrypt all secrets with a new key, and delete the old key"),
         };
-        Decision::with_summary(said).put(cached, key::KEYRING.to_owned(), &Keyring { requested: Some(request), ..ring.clone() })
+        Decision::with_summary(said).put(
+            cached,
+            store_key::KEYRING.to_owned(),
+            &Keyring { requested: Some(request), ..ring.clone() },
+        )
     });
     Ok(Json(changed.await?))
 }
@@ -103,7 +109,7 @@ async fn passphrase(
         keyring::current_key(&control)?;
         let mut ring = Keyring::clone(&cached.state.keyring);
         ring.recovery = Some(recovery::wrap(&recipient, &control.secrets.export(&ring.keys))?);
-        Decision::with_summary("set the recovery passphrase").put(cached, key::KEYRING.to_owned(), &ring)
+        Decision::with_summary("set the recovery passphrase").put(cached, store_key::KEYRING.to_owned(), &ring)
     });
     Ok(record_event(&control, changed.await?, "has a new recovery passphrase"))
 }
@@ -130,7 +136,7 @@ async fn recover(
         }
         // Nobody knows where the lost file went. The rotation also makes every agent fetch the keys.
         let ring = Keyring { requested: Some(Request::Rotate), ..Keyring::clone(&cached.state.keyring) };
-        Decision::with_summary("recover the key of secrets, and rotate it").put(cached, key::KEYRING.to_owned(), &ring)
+        Decision::with_summary("recover the key of secrets, and rotate it").put(cached, store_key::KEYRING.to_owned(), &ring)
     });
     Ok(record_event(&control, changed.await?, "recovered with the passphrase"))
 }
@@ -144,7 +150,7 @@ async fn derive<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'st
 
 fn record_event(control: &Control, changed: ChangeSummary, what: &str) -> Json<ChangeSummary> {
     if changed.revision > 0 {
-        control.events.record(ObjectKind::Cluster, key::KEYRING, what);
+        control.events.record(ObjectKind::Cluster, store_key::KEYRING, what);
     }
     Json(changed)
 }

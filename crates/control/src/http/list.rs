@@ -1,7 +1,7 @@
 //! Lists for many: cut into pages, filtered, sorted and counted here, and watched by what changes in them.
 
 use super::watch::watch;
-use crate::{Control, world::CachedState};
+use crate::{Control, state_cache::CachedState};
 use api::{
     Error, Name, Result,
     view::{ContainerView, InstanceState, JobView},
@@ -98,7 +98,7 @@ impl Row for JobView {
     }
 }
 
-impl Row for api::noun::RecordView {
+impl Row for api::resource::RecordView {
     fn name(&self) -> &str {
         self.record.name.as_str()
     }

@@ -1,8 +1,8 @@
 //! What Prometheus asks. The manager passes on the metrics of agents, so one address and one credential do for the whole cluster.
 
-use super::{JsonResult, advertised_address, managed, write::wait_for_reports};
+use super::{JsonResult, advertised_address, managed_services, write::wait_for_reports};
 use crate::{Control, agents, metrics, proxy};
-use api::{Error, Name, path, server::Liveness};
+use api::{Error, Name, cluster::server::Liveness, path};
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -36,7 +36,7 @@ fn metrics_path(rest: &str) -> String {
 async fn cluster(State(control): State<Control>) -> Page {
     // A manager that has just started would say that nothing runs.
     wait_for_reports(&control).await;
-    let Json(certificates) = managed::certificates(State(control.clone())).await;
+    let Json(certificates) = managed_services::certificates(State(control.clone())).await;
     metrics::collect(&control, &certificates)
 }
 

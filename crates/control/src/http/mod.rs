@@ -2,32 +2,31 @@
 
 mod agent;
 pub mod apps;
-mod attach;
+mod auth;
 mod backups;
-mod calls;
+mod binary_download;
+mod callbacks;
 pub mod commits;
 mod containers;
 mod deprecated;
 mod discovery;
 mod events;
-pub mod follow;
-mod gate;
+pub mod image_updates;
 mod images;
-mod install;
 mod jobs;
 mod keyring;
-mod keys;
 mod list;
-mod managed;
+mod managed_services;
 mod metrics;
-pub mod nouns;
+mod network_attach;
+mod network_check;
 mod openapi;
-mod publish;
-mod reach;
+mod published_ports;
 pub mod registry;
+pub mod resources;
 mod servers;
 mod services;
-mod shared;
+mod shared_storage;
 mod stats;
 mod streams;
 pub mod transfers;
@@ -35,9 +34,10 @@ mod versions;
 mod volumes;
 mod watch;
 mod webhooks;
+mod wireguard_keys;
 pub mod write;
 
-pub use gate::certificate;
+pub use auth::certificate;
 pub use images::remove_unused_content;
 
 #[cfg(test)]
@@ -81,30 +81,30 @@ pub fn serve(control: &Control, listener: TcpListener, certificate: Certificate,
 fn router(control: Control) -> Router {
     Router::new()
         .route(path::VERSION, get(version))
-        .route(path::WHOAMI, get(gate::whoami))
+        .route(path::WHOAMI, get(auth::whoami))
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::APPLIED, get(wait_for_propagation))
         .merge(servers::routes())
-        .merge(install::routes())
+        .merge(binary_download::routes())
         .merge(containers::routes())
-        .merge(publish::routes())
-        .merge(attach::routes())
-        .merge(reach::routes())
-        .merge(keys::routes())
+        .merge(published_ports::routes())
+        .merge(network_attach::routes())
+        .merge(network_check::routes())
+        .merge(wireguard_keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
         .merge(backups::routes())
-        .merge(shared::routes())
+        .merge(shared_storage::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())
         .merge(transfers::routes())
-        .merge(follow::routes())
+        .merge(image_updates::routes())
         .merge(jobs::routes())
         .merge(images::routes())
         .merge(apps::routes())
-        .merge(nouns::routes())
-        .merge(managed::routes())
+        .merge(resources::routes())
+        .merge(managed_services::routes())
         .merge(registry::routes())
         .merge(events::routes())
         .merge(volumes::routes())
@@ -113,10 +113,10 @@ fn router(control: Control) -> Router {
         .merge(stats::routes())
         .merge(discovery::routes())
         .merge(agent::routes())
-        .merge(calls::routes())
+        .merge(callbacks::routes())
         .fallback(unknown_route)
         .layer(middleware::from_fn(rejections_to_json))
-        .layer(middleware::from_fn_with_state(control.clone(), gate::authorise))
+        .layer(middleware::from_fn_with_state(control.clone(), auth::authorise))
         .layer(middleware::from_fn_with_state(Arc::clone(&control.meters), measure))
         .with_state(control)
 }
@@ -142,7 +142,7 @@ async fn version(State(control): State<Control>) -> JsonResult<Version> {
 }
 
 async fn wait_for_propagation(State(control): State<Control>) -> Json<PropagationStatus> {
-    Json(PropagationStatus { behind: crate::settled::wait_until_applied(&control).await })
+    Json(PropagationStatus { behind: crate::propagation::wait_until_applied(&control).await })
 }
 
 /// The answer of another registry. Its failure is a 502, so that nobody takes it for a fault of the manager.

@@ -8,16 +8,19 @@ use super::{
 use crate::{
     Control,
     admit::container::no_server,
+    state_cache::CachedState,
     tokens::{self, Grant},
     view,
-    world::CachedState,
 };
 use api::{
     ClusterState, Error, Name, Timestamp,
-    event::ObjectKind,
-    key, path,
+    cluster::{
+        event::ObjectKind,
+        server::{Liveness, ServerSpec},
+        store_key,
+    },
+    path,
     plan::ContainerPlan,
-    server::{Liveness, ServerSpec},
     view::{ChangeSummary, JoinRequest, JoinResponse, ServerView, Token},
 };
 use axum::{
@@ -54,7 +57,7 @@ pub fn routes() -> Router<Control> {
 }
 
 async fn list(State(control): State<Control>, Query(query): Query<WatchQuery>) -> Response {
-    let all = |cached: &crate::world::CachedState| -> Vec<ServerView> {
+    let all = |cached: &crate::state_cache::CachedState| -> Vec<ServerView> {
         cached.state.servers.values().map(|spec| view::server(&cached.state, spec)).collect()
     };
     if query.watch {
@@ -82,7 +85,11 @@ async fn drain(
         }
         let fresh = ServerSpec { draining, ..spec.as_ref().clone() };
         let verb = if draining { "drain" } else { "undrain" };
-        Decision::with_summary(format!("{verb} server {name}")).put(cached, key::for_name(key::SERVERS, &name), &fresh)
+        Decision::with_summary(format!("{verb} server {name}")).put(
+            cached,
+            store_key::for_name(store_key::SERVERS, &name),
+            &fresh,
+        )
     });
     Ok(Json(changed.await?))
 }
@@ -141,7 +148,11 @@ async fn set(
         if fresh == **spec {
             return Ok(Decision::unchanged(format!("server {name} needs no change")));
         }
-        Decision::with_summary(format!("change server {name}")).put(cached, key::for_name(key::SERVERS, &name), &fresh)
+        Decision::with_summary(format!("change server {name}")).put(
+            cached,
+            store_key::for_name(store_key::SERVERS, &name),
+            &fresh,
+        )
     });
     Ok(Json(changed.await?))
 }
@@ -185,12 +196,13 @@ async fn remove(
             return Err(Error::conflict(format!("{first} is on server {name}, which does not answer, and its files go with it"))
                 .hint("start the server again, or repeat with --force"));
         }
-        let data = plan::shared::data_on(state, &name).or_else(|| plan::data::slot_with_data_on(state, &name));
+        let data =
+            plan::storage::shared::data_on(state, &name).or_else(|| plan::storage::locality::slot_with_data_on(state, &name));
         if let Some(data) = data.filter(|_| !query.force) {
             return Err(Error::conflict(format!("server {name} has the data of {data}"))
                 .hint("move that data to another server first, or repeat with --force"));
         }
-        Ok(Decision::with_summary(format!("remove server {name}")).delete(cached, key::for_name(key::SERVERS, &name)))
+        Ok(Decision::with_summary(format!("remove server {name}")).delete(cached, store_key::for_name(store_key::SERVERS, &name)))
     });
     Ok(Json(changed.await?))
 }
@@ -255,8 +267,8 @@ async fn join(
         let (token, spend) = tokens::spend(cached, &request.secret)?;
         let server = admit_server(cached, &request, address, &key_fingerprint)?;
         let mut decision = Decision::with_summary(format!("server {} joined", server.name))
-            .put(cached, key::for_name(key::SERVERS, &server.name), &server)?
-            .put(cached, key::NEXT_SERVER.to_owned(), &(server.number + 1))?;
+            .put(cached, store_key::for_name(store_key::SERVERS, &server.name), &server)?
+            .put(cached, store_key::NEXT_SERVER.to_owned(), &(server.number + 1))?;
         decision.guards.push(cached.guard_unchanged(&token));
         decision.writes.push(spend);
         Ok(decision)
@@ -317,7 +329,7 @@ fn admit_server(cached: &CachedState, request: &JoinRequest, address: IpAddr, ke
 #[cfg(test)]
 mod tests {
     use super::{super::sample, *};
-    use api::{quantity::Span, registry::Access};
+    use api::{image::registry::Access, primitives::quantity::Span};
 
     /// Whoever reads a token off a terminal, or a script, uses it at once.
     #[tokio::test]

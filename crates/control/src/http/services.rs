@@ -2,12 +2,14 @@
 
 use super::{
     JsonResult, containers,
-    publish::whole_job,
+    published_ports::whole_job,
     write::{Decision, DryRun, change},
 };
 use crate::{Control, access::Actor};
 use api::{
-    Error, Name, Target, key, path,
+    Error, Name, Target,
+    cluster::store_key,
+    path,
     report::CheckState,
     spec::{ContainerSpec, JobSpec, OfferChange},
     view::{ChangeSummary, PublishRequest, ServiceKind, ServiceView},
@@ -141,7 +143,7 @@ async fn offer(
             let fresh = JobSpec { offers: spec.offers.with_change(&offering, &format!("job {target}"))?, ..JobSpec::clone(spec) };
             return offering_decision(&offering, &target, fresh == **spec).put(
                 cached,
-                key::for_name(key::JOBS, &spec.name),
+                store_key::for_name(store_key::JOBS, &spec.name),
                 &Arc::new(fresh),
             );
         }
@@ -151,7 +153,7 @@ async fn offer(
         let fresh = ContainerSpec { offers, ..ContainerSpec::clone(&spec) };
         offering_decision(&offering, &target, fresh == *spec).put(
             cached,
-            key::for_name(key::CONTAINERS, &spec.name),
+            store_key::for_name(store_key::CONTAINERS, &spec.name),
             &Arc::new(fresh),
         )
     });

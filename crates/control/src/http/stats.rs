@@ -2,10 +2,11 @@
 
 use crate::{Control, proxy, view};
 use api::{
-    ClusterState, InstanceId, Name, Timestamp, path,
+    ClusterState, InstanceId, Name, Timestamp,
+    cluster::server::Liveness,
+    path,
     plan::{Owner, Placement, Wanted},
     report::InstanceUse,
-    server::Liveness,
     view::StatsView,
 };
 use axum::{

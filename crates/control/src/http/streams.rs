@@ -3,8 +3,12 @@
 use super::write::{Decision, change};
 use crate::{Control, agents::with_server_name, proxy};
 use api::{
-    ClusterState, Error, InstanceId, Name, Span, Target, key, path,
-    server::{INBOUND_LABEL, Liveness},
+    ClusterState, Error, InstanceId, Name, Span, Target,
+    cluster::{
+        server::{INBOUND_LABEL, Liveness},
+        store_key,
+    },
+    path,
     spec::{ContainerSpec, Power, Restart},
     stream::{CALLER_HEADER, LogQuery},
 };
@@ -190,7 +194,7 @@ async fn stop_after_kill(control: &Control, target: &str) -> api::Result<bool> {
             let fresh = ContainerSpec { power: Power::Off, grace: Some(Span(0)), ..spec.as_ref().clone() };
             Decision::with_summary(format!("kill container {target}")).put(
                 cached,
-                key::for_name(key::CONTAINERS, &spec.name),
+                store_key::for_name(store_key::CONTAINERS, &spec.name),
                 &fresh,
             )
         }

@@ -2,17 +2,15 @@
 
 use super::{
     JsonResult,
-    nouns::find,
+    resources::find,
     write::{Decision, change},
 };
-use crate::records::next_version;
-use crate::{Control, admit};
+use crate::{Control, admit, resource_records::next_version};
 use api::{
     Error, Name, Result,
-    event::ObjectKind,
-    key,
-    noun::{Kind, Record},
+    cluster::{event::ObjectKind, store_key},
     path,
+    resource::{Kind, Record},
     view::ChangeSummary,
 };
 use axum::{
@@ -63,9 +61,9 @@ async fn rollback(
         let mut earlier = find_earlier_version(&now, query.version)?.clone();
         earlier.sealed_values().iter().try_for_each(|value| control.secrets.open(value).map(drop))?;
         let next = next_version(Some(&now), &name, earlier.spec, None)?;
-        admit::noun::check_total_size(&cached.state, &next)?;
+        admit::resource::check_total_size(&cached.state, &next)?;
         let said = format!("restore version {} of {} {name} as version {}", earlier.generation, kind.as_str(), next.generation);
-        Decision::with_summary(said).put(cached, key::for_resource(kind, &name), &next)
+        Decision::with_summary(said).put(cached, store_key::for_resource(kind, &name), &next)
     });
     let changed = changed.await?;
     if changed.revision > 0 {

@@ -1,6 +1,6 @@
 //! Watching: the same answer again, whenever it has changed.
 
-use crate::{Control, world::CachedState};
+use crate::{Control, state_cache::CachedState};
 use axum::response::Response;
 use futures_util::stream;
 use schemars::JsonSchema;

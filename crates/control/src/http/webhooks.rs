@@ -1,14 +1,13 @@
 //! What webhooks have beyond their records: the state of their deliveries, and test messages.
 
-use super::{JsonResult, nouns::find};
+use super::{JsonResult, resources::find};
 use crate::{Control, webhooks};
 use api::{
-    Name,
-    noun::{
+    Name, path,
+    resource::{
         Kind,
         webhook::{WebhookStatus, WebhookTest},
     },
-    path,
 };
 use axum::{
     Json, Router,

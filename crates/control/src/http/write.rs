@@ -2,8 +2,8 @@
 
 use crate::{
     Control, liveness,
-    stored::{encode, store_error},
-    world::CachedState,
+    state_cache::CachedState,
+    store_codec::{encode, store_error},
 };
 use api::{ClusterState, Error, Name, Result, Timestamp, report::Phase, spec::ContainerSpec, view::ChangeSummary};
 use schemars::JsonSchema;
@@ -97,7 +97,7 @@ pub async fn state_with_liveness(control: &Control) -> ClusterState {
 /// Waits, after the manager's start, until the servers have said what they run: before that everything would look stopped.
 pub async fn wait_for_reports(control: &Control) {
     let informed = |cached: &CachedState| plan::has_all_reports(&cached.state);
-    let _ = timeout(plan::liveness::START_GRACE.duration(), control.cache.subscribe().wait_for(informed)).await;
+    let _ = timeout(plan::planner::liveness::START_GRACE.duration(), control.cache.subscribe().wait_for(informed)).await;
 }
 
 /// Waits until the planner has looked at a container that has just been made: the next command asks for it where it is.
@@ -138,18 +138,18 @@ pub async fn wait_until_home_released(control: &Control, name: &Name, slot: u32,
 /// What a record comes to is stored nowhere: a spec that was written under its name would outlive the record.
 fn check_not_owned(state: &ClusterState, write: &Write) -> Result<()> {
     let (Write::Put { key, .. } | Write::Delete { key }) = write;
-    let name = key.strip_prefix(api::key::CONTAINERS).or(key.strip_prefix(api::key::JOBS));
+    let name = key.strip_prefix(api::cluster::store_key::CONTAINERS).or(key.strip_prefix(api::cluster::store_key::JOBS));
     name.map_or(Ok(()), |name| crate::admit::references::check_not_owned(state, name))
 }
 
 /// Only the steps of a transfer change a container that is being moved or copied.
 fn check_not_transferring(state: &ClusterState, writes: &[Write]) -> Result<()> {
     let keys = || writes.iter().map(|(Write::Put { key, .. } | Write::Delete { key })| key);
-    if keys().any(|key| key.starts_with(api::key::TRANSFERS)) {
+    if keys().any(|key| key.starts_with(api::cluster::store_key::TRANSFERS)) {
         return Ok(());
     }
     keys()
-        .filter_map(|key| key.strip_prefix(api::key::CONTAINERS))
+        .filter_map(|key| key.strip_prefix(api::cluster::store_key::CONTAINERS))
         .try_for_each(|name| crate::admit::transfer::check_not_transferring(state, name))
 }
 

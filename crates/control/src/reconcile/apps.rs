@@ -4,15 +4,17 @@
 use crate::{
     Control,
     http::{
-        apps::through,
+        apps::install,
         write::{Decision, change},
     },
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     ClusterState, Name,
-    app::{AppPart, AppRecord},
-    key,
+    cluster::{
+        app::{AppPart, AppRecord},
+        store_key,
+    },
 };
 use base::reconcile::Outcome;
 use std::time::Duration;
@@ -28,7 +30,7 @@ pub fn start(control: &Control) {
         let mut worlds = own.cache.subscribe();
         loop {
             worlds.borrow_and_update();
-            through::supervise_all(&own);
+            install::supervise_all(&own);
             worlds.changed().await.map_err(|_| "the world has ended".to_owned())?;
         }
     });
@@ -64,7 +66,7 @@ async fn record_servers(control: &Control) -> Outcome {
     let mut outcome = Outcome::Done;
     for name in names {
         let noted = |cached: &CachedState| match with_current_servers(&cached.state, &name) {
-            Some(record) => Decision::default().put(cached, key::for_name(key::APPS, &name), &record),
+            Some(record) => Decision::default().put(cached, store_key::for_name(store_key::APPS, &name), &record),
             None => Ok(Decision::unchanged("")),
         };
         if change(control, false, noted).await.is_err() {

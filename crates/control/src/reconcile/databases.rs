@@ -1,16 +1,14 @@
 //! Databases: advances their upgrades, and renews their certificates.
 
-use crate::records;
 use crate::{
     Control, clock, database,
     http::write::{Decision, change, wait_for_reports},
-    managed,
+    managed_services, resource_records,
 };
 use api::{
     Name, Result,
-    event::ObjectKind,
-    key,
-    noun::{Kind, Record},
+    cluster::{event::ObjectKind, store_key},
+    resource::{Kind, Record},
 };
 use base::reconcile::{Outcome, run};
 use futures_util::future::join_all;
@@ -49,7 +47,8 @@ async fn advance_all(control: &Control) -> Outcome {
 
 async fn helper_state(control: &Control, name: &Name) -> Option<String> {
     let helper = plan::upgrade_helper(name).ok()?;
-    let (ended, output) = timeout(STATE_TIMEOUT, managed::run(control, &helper, "upgrade_state", &[])).await.ok()?.ok()?;
+    let (ended, output) =
+        timeout(STATE_TIMEOUT, managed_services::run(control, &helper, "upgrade_state", &[])).await.ok()?.ok()?;
     (ended.code == 0).then(|| String::from_utf8_lossy(&output).into_owned())
 }
 
@@ -61,13 +60,13 @@ async fn advance(control: &Control, seen: &Record) -> Result<()> {
         let current = cached.state.records.get(Kind::Db, name).filter(|now| now.changed == seen.changed);
         let next = current.and_then(|record| plan::advance_upgrade(&cached.state, record, state.as_deref(), clock::now()));
         let Some(next) = next else { return Ok(Decision::unchanged("")) };
-        let phase = |db: &api::noun::Db| db.upgrades.latest.as_ref().map(|upgrade| upgrade.phase);
+        let phase = |db: &api::resource::Db| db.upgrades.latest.as_ref().map(|upgrade| upgrade.phase);
         let entered = phase(&next).filter(|new| database::db_spec(seen).and_then(phase) != Some(*new));
         let summary = entered.map(|phase| format!("upgrade: {}", phase.as_str())).into_iter().collect();
-        let record = records::next_version(current.map(AsRef::as_ref), name, next.into(), None)?;
+        let record = resource_records::next_version(current.map(AsRef::as_ref), name, next.into(), None)?;
         Decision { guards: vec![control.leader.guard()], summary, ..Decision::default() }.put(
             cached,
-            key::for_resource(Kind::Db, name),
+            store_key::for_resource(Kind::Db, name),
             &record,
         )
     });
@@ -89,7 +88,7 @@ async fn renew_all(control: &Control) -> Outcome {
     for name in &due {
         // Admission replaces a certificate that is due.
         let renewed = change(control, false, |cached| match cached.state.records.get(Kind::Db, name) {
-            Some(record) if is_due(record) => records::upsert(control, cached, name, record.spec.clone()),
+            Some(record) if is_due(record) => resource_records::upsert(control, cached, name, record.spec.clone()),
             _ => Ok(Decision::unchanged("")),
         });
         match renewed.await {

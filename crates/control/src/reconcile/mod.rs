@@ -2,39 +2,39 @@
 
 mod apps;
 mod certificates;
-mod commits;
-mod copies;
+mod committed_images;
 mod databases;
-mod follow;
+mod draining;
+mod image_replication;
+mod image_updates;
 mod keyring;
-mod keys;
 mod placements;
-mod registered;
+mod service_backends;
 mod services;
 mod snapshots;
 mod tokens;
 mod transfers;
 mod volumes;
-mod withdrawals;
+mod wireguard_keys;
 
 use crate::Control;
 
 /// Starts them all.
 pub fn start(control: &Control) {
     placements::start(control);
-    withdrawals::start(control);
+    draining::start(control);
     apps::start(control);
-    commits::start(control);
-    copies::start(control);
+    committed_images::start(control);
+    image_replication::start(control);
     databases::start(control);
     transfers::start(control);
     volumes::start(control);
     snapshots::start(control);
-    follow::start(control);
-    keys::start(control);
+    image_updates::start(control);
+    wireguard_keys::start(control);
     tokens::start(control);
     keyring::start(control);
     services::start(control);
-    registered::start(control);
+    service_backends::start(control);
     certificates::start(control);
 }

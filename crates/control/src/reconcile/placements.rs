@@ -1,7 +1,7 @@
 //! Makes the plan follow specs and reports: snapshot → [`plan::propose`] → one commit under the guard.
 
-use crate::{Control, clock, world::CachedState};
-use api::key;
+use crate::{Control, clock, state_cache::CachedState};
+use api::cluster::store_key;
 use base::reconcile::Outcome;
 use plan::Proposal;
 use serde::Serialize;
@@ -91,14 +91,14 @@ async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<Str
                 return Err(Outcome::Failed);
             }
         };
-        if refused == key::LEADER {
+        if refused == store_key::LEADER {
             tracing::error!("another manager leads now");
             control.scope.stop();
             return Err(Outcome::Failed);
         }
         let before = pieces.len();
         pieces.retain(|update| update.guards.iter().all(|guard| guard.key() != refused));
-        if pieces.len() == before || refused == key::NEXT_INSTANCE {
+        if pieces.len() == before || refused == store_key::NEXT_INSTANCE {
             return Err(Outcome::RequeueAfter(Duration::ZERO));
         }
     }
@@ -142,18 +142,18 @@ fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpd
         all.push(plan_update(
             cached,
             "",
-            Keys { spec: None, plan: key::NEXT_INSTANCE.to_owned() },
+            Keys { spec: None, plan: store_key::NEXT_INSTANCE.to_owned() },
             Some(&proposal.next_instance),
         )?);
     }
     for (name, plan) in &proposal.jobs {
-        let asked = key::for_name(key::JOBS, name);
-        let keys = Keys { spec: Some(asked), plan: key::for_name(key::JOB_PLANS, name) };
+        let asked = store_key::for_name(store_key::JOBS, name);
+        let keys = Keys { spec: Some(asked), plan: store_key::for_name(store_key::JOB_PLANS, name) };
         all.push(plan_update(cached, name.as_str(), keys, plan.as_ref())?);
     }
     for (name, plan) in &proposal.containers {
-        let asked = key::for_name(key::CONTAINERS, name);
-        let keys = Keys { spec: Some(asked.clone()), plan: key::for_name(key::CONTAINER_PLANS, name) };
+        let asked = store_key::for_name(store_key::CONTAINERS, name);
+        let keys = Keys { spec: Some(asked.clone()), plan: store_key::for_name(store_key::CONTAINER_PLANS, name) };
         let mut update = plan_update(cached, name.as_str(), keys, plan.as_ref())?;
         if proposal.remove_containers.contains(name) {
             update.writes.push(Write::Delete { key: asked });
@@ -161,7 +161,7 @@ fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpd
         all.push(update);
     }
     for name in proposal.remove_containers.iter().filter(|name| proposal.containers.iter().all(|(other, _)| other != *name)) {
-        let key = key::for_name(key::CONTAINERS, name);
+        let key = store_key::for_name(store_key::CONTAINERS, name);
         all.push(PlanUpdate {
             name: name.to_string(),
             guards: vec![cached.guard_unchanged(&key)],

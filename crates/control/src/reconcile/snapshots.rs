@@ -6,13 +6,12 @@ use crate::{
         commits,
         write::{Decision, DryRun, change},
     },
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     Name, Result, Span, Timestamp,
-    event::ObjectKind,
+    cluster::{event::ObjectKind, store_key},
     image::{EXPIRE_LABEL, ImageRecord},
-    key,
     view::SnapshotRequest,
     volume::request::timestamped_name,
 };
@@ -112,7 +111,8 @@ async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Re
             return taking.create(control, &tokio::sync::mpsc::channel(1).0).await.map(|_| schedule.every);
         }
         Action::Unschedule(name) => {
-            change(control, false, |_| Ok(Decision::default().delete(cached, key::for_name(key::SCHEDULES, name)))).await?;
+            change(control, false, |_| Ok(Decision::default().delete(cached, store_key::for_name(store_key::SCHEDULES, name))))
+                .await?;
         }
     }
     Ok(Span(0))

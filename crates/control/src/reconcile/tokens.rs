@@ -3,10 +3,10 @@
 use crate::{
     Control,
     http::write::{Decision, change},
+    state_cache::CachedState,
     tokens::record::BearerRecord,
-    world::CachedState,
 };
-use api::{Span, Timestamp, key};
+use api::{Span, Timestamp, cluster::store_key};
 use base::reconcile::{Outcome, run};
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn decide(control: &Control, cached: &CachedState) -> api::Result<Decision> {
         let last_used = control.token_usage.last_used(hash);
         if last_used > record.last_used.map(|stored| stored.after(PRECISION)) {
             let fresh = BearerRecord { last_used, ..record.as_ref().clone() };
-            decision = decision.put(cached, format!("{}{hash}", key::API_TOKENS), &fresh)?;
+            decision = decision.put(cached, format!("{}{hash}", store_key::API_TOKENS), &fresh)?;
         }
     }
     Ok(Decision { unchanged: decision.writes.is_empty(), ..decision })

@@ -1,12 +1,14 @@
 //! API tokens: shown once, stored as a hash, with a role and an end.
 
 use super::record::{BearerRecord, hash, id};
-use crate::stored::encode;
+use crate::store_codec::encode;
 use api::{
     Error, Result, Span, Timestamp,
-    access::{ApiGrant, ApiToken, Link, Role, TOKEN_PREFIX},
-    key,
-    registry::is_repository,
+    cluster::{
+        access::{ApiGrant, ApiToken, Link, Role, TOKEN_PREFIX},
+        store_key,
+    },
+    image::registry::is_repository,
     view::Token,
 };
 use std::net::SocketAddr;
@@ -36,7 +38,7 @@ pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, autho
     let hash = hash(&secret);
     let api = Some(ApiToken { grant: record.grant.clone(), last_used: None, link: Some(link) });
     let token = Token { token: Some(secret), api, ..view(&hash, &record, None) };
-    Ok((token, Write::Put { key: format!("{}{hash}", key::API_TOKENS), value: encode(&record)? }))
+    Ok((token, Write::Put { key: format!("{}{hash}", store_key::API_TOKENS), value: encode(&record)? }))
 }
 
 /// Checks a grant, and fills in its default repositories.

@@ -1,6 +1,6 @@
 //! Tokens as they are stored: by their hash, so that nobody reads one out of the store.
 
-use api::{Timestamp, access::ApiGrant, registry::Access};
+use api::{Timestamp, cluster::access::ApiGrant, image::registry::Access};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

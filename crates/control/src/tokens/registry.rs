@@ -1,8 +1,8 @@
 //! Tokens of the registry: a word shown once, stored as its hash, with what it allows and an end.
 
 use super::record::{RegistryToken, hash, id};
-use crate::{stored::encode, world::CachedState};
-use api::{Result, Timestamp, key, quantity::Span, registry::Access, view::Token};
+use crate::{state_cache::CachedState, store_codec::encode};
+use api::{Result, Timestamp, cluster::store_key, image::registry::Access, primitives::quantity::Span, view::Token};
 use store::Write;
 
 /// Tells a token of the registry from one that servers join with.
@@ -12,10 +12,10 @@ const DEFAULT_LIFETIME: Span = Span::seconds(365 * 24 * 3600);
 
 /// A new token, and the write that makes it good.
 pub fn grant(access: Access, valid: Option<Span>) -> Result<(Token, Write)> {
-    let text = format!("{PREFIX}{}", wire::token::secret());
+    let text = format!("{PREFIX}{}", wire::join_token::secret());
     let record = RegistryToken { access, expires: Timestamp(base::env::now_millis()).after(valid.unwrap_or(DEFAULT_LIFETIME)) };
     let hash = hash(&text);
-    let write = Write::Put { key: format!("{}{hash}", key::REGISTRY_TOKENS), value: encode(&record)? };
+    let write = Write::Put { key: format!("{}{hash}", store_key::REGISTRY_TOKENS), value: encode(&record)? };
     Ok((view(&hash, &record, Some(text)), write))
 }
 

@@ -7,14 +7,15 @@ use super::{diff_decision, inspect, record_event, volume_key};
 use crate::{
     Control, admit, clock,
     http::write::change,
-    stored::{encode, store_error},
+    store_codec::{encode, store_error},
 };
 use api::{
-    ClusterState, Error, Name, Result, Span, Timestamp, key,
+    ClusterState, Error, Name, Result, Span, Timestamp,
+    cluster::store_key,
     view::ChangeSummary,
-    volume::{Departure, Volume, lease::TakeoverTimer, order::Epochs},
+    volume::{Departure, Volume, agent_request::Epochs, lease::TakeoverTimer},
 };
-use plan::volume::{Candidate, Group};
+use plan::storage::volume::{Candidate, Group};
 use store::{Commit, Guard, StoreError, Write};
 
 /// Times a renewal is tried when a record changes under it.
@@ -44,9 +45,9 @@ pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> R
         });
         let guards =
             requested.keys().map(|name| cached.guard_unchanged(&volume_key(name))).chain([control.leader.guard()]).collect();
-        let writes = vec![Write::Put { key: key::for_name(key::RENEWALS, server), value: encode(&clock::now())? }];
+        let writes = vec![Write::Put { key: store_key::for_name(store_key::RENEWALS, server), value: encode(&clock::now())? }];
         match control.store.commit(Commit { guards, writes }).await {
-            Err(StoreError::Refused { key, .. }) if key != key::LEADER => {
+            Err(StoreError::Refused { key, .. }) if key != store_key::LEADER => {
                 control.cache.wait_for_revision(cached.state.revision + 1).await
             }
             outcome => return outcome.map(|_| requested).map_err(store_error),
@@ -65,10 +66,10 @@ pub enum Outcome {
 /// Makes a copy the holder, once the former holder has surely stopped. `accepted` is a loss beyond the declared one.
 pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
     let (state, name) = (control.cache.current().state, &volume.name);
-    let group = plan::volume::group(&state, name);
+    let group = plan::storage::volume::group(&state, name);
     let (holder, members) = members(&state, volume, &group)?;
     // Read before the leases are: a renewal that they do not show yet changes this revision.
-    let key = key::for_name(key::RENEWALS, holder);
+    let key = store_key::for_name(store_key::RENEWALS, holder);
     let unrenewed =
         Guard::Unchanged { revision: control.store.get(&key).await.map_err(store_error)?.map_or(0, |entry| entry.revision), key };
     let mut stopped = Timestamp(members.iter().map(|member| lease(control, member, false).until).max().unwrap_or(u64::MAX));
@@ -83,14 +84,14 @@ pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_r
         return Ok(Outcome::Early(stopped.since(clock::now())));
     }
     let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
-    let Candidate { server, loss, .. } = plan::volume::choose_failover(volume, &candidates, accepted)?;
+    let Candidate { server, loss, .. } = plan::storage::volume::choose_failover(volume, &candidates, accepted)?;
     let changed = change(control, dry_run, |cached| {
         let is_same = group.iter().all(|name| cached.state.volumes.get(name) == state.volumes.get(name));
-        if !is_same || plan::volume::group(&cached.state, name) != group {
+        if !is_same || plan::storage::volume::group(&cached.state, name) != group {
             return Err(Error::conflict(format!("volume {name} has changed meanwhile")));
         }
         let mut decision =
-            diff_decision(control, cached, &plan::volume::relocated(&cached.state, &group, server, Departure::Lost))?;
+            diff_decision(control, cached, &plan::storage::volume::relocated(&cached.state, &group, server, Departure::Lost))?;
         decision.guards.push(unrenewed.clone());
         decision.summary = vec![format!("fail volume {name} over from {holder} to {server}, losing up to {loss} of writes")];
         Ok(decision)
@@ -149,7 +150,7 @@ pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<String> {
     });
     let few =
         (volume.copies.len() + 1 < wanted.copies.into()).then(|| format!("too few servers are up for {} copies", wanted.copies));
-    let apart = match members(state, volume, &plan::volume::group(state, &volume.name)) {
+    let apart = match members(state, volume, &plan::storage::volume::group(state, &volume.name)) {
         Err(error) => Some(error.message),
         Ok((_, all))
             if all.len() > 1 && !volume.copies.keys().any(|server| all.iter().all(|one| one.copies.contains_key(server))) =>

@@ -6,14 +6,13 @@ use super::{
 };
 use crate::{
     Control,
-    stored::{encode, store_error},
-    world::CachedState,
+    state_cache::CachedState,
+    store_codec::{encode, store_error},
 };
 use api::{
     Name, Timestamp,
-    event::Event,
-    key,
-    noun::{Kind, Record, Spec, webhook::Deliveries},
+    cluster::{event::Event, store_key},
+    resource::{Kind, Record, Spec, webhook::Deliveries},
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -60,7 +59,7 @@ pub async fn run(control: &Control, name: Name, created: Timestamp) -> Name {
 
 impl Worker<'_> {
     fn key(&self) -> String {
-        key::for_name(key::WEBHOOKS, &self.name)
+        store_key::for_name(store_key::WEBHOOKS, &self.name)
     }
 
     async fn resume(&mut self) {

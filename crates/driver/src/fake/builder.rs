@@ -8,8 +8,10 @@ use crate::{
 };
 use api::{
     Bytes, Error,
-    build::{BLOCK, BuildRequest, member_size},
-    image::{ImageConfig, ImageProgress, LocalImage},
+    image::{
+        ImageConfig, ImageProgress, LocalImage,
+        build::{BLOCK, BuildRequest, member_size},
+    },
 };
 use std::{
     io::Read,

@@ -7,8 +7,10 @@ use crate::{
 };
 use api::{
     Bytes,
-    image::{ConfigChange, HistoryEntry, HistoryLine, ImageConfig, ImageProgress, LocalImage, ORIGIN_LABELS},
-    registry::{Code, HeldManifest, OciError, Runnable},
+    image::{
+        ConfigChange, HistoryEntry, HistoryLine, ImageConfig, ImageProgress, LocalImage, ORIGIN_LABELS,
+        registry::{Code, HeldManifest, OciError, Runnable},
+    },
     stream::{ChangeKind, FileChange},
     view::{ArchiveFormat, BootstrapRequest, LoginRequest, PullRequest, PushRequest},
 };

@@ -4,12 +4,14 @@ use super::{Faults, lock};
 use crate::{DriverError, LinkKeys, Network, Ports, Reach, Result, network::OWN_NAMESPACE};
 use api::{
     InstanceId,
-    dataplane::{Dataplane, PodLink},
-    mesh::{OwnKeys, Rotation},
-    reach::{ConnectivityProbe, Outcome},
+    network::{
+        connectivity::{ConnectivityProbe, Outcome},
+        dataplane::{Dataplane, PodLink},
+        mesh::{OwnKeys, Rotation},
+        wireguard::PublicKey,
+    },
     report::HeldPort,
     spec::{NetworkMode, Protocol},
-    wireguard::PublicKey,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

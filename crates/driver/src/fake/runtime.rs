@@ -3,13 +3,13 @@
 use super::{Faults, lock};
 use crate::{
     DriverError, Result, Runtime,
+    counters::{Meter, Reading},
     image::Upper,
-    meter::{Meter, Reading},
     runtime::{Adjust, Console, ExecHandle, Inspect, PodChanged, PodRun, PodState, PodStatus, PodUsage, RuntimeInfo, StartState},
 };
 use api::{
     Bytes, InstanceId, Name,
-    quantity::{Span, Timestamp},
+    primitives::quantity::{Span, Timestamp},
     report::InstanceStats,
     spec::{Condition, ContainerKind, Limits, StartDependency},
     stream::ExecRequest,

@@ -2,15 +2,14 @@
 
 use super::*;
 use crate::{
-    Archives as _, Images, Network, Runtime,
+    Archives as _, Images, Network, Runtime, conformance,
     image::{BlobSource, Upper},
     runtime::{ContainerRun, PodRun, PodState},
-    suite,
 };
 use api::{
     InstanceId, Name,
-    dataplane::{BRIDGE, Bridge, Dataplane, PodLink},
     image::ImageConfig,
+    network::dataplane::{BRIDGE, Bridge, Dataplane, PodLink},
     spec::{ContainerKind, Limits, NetworkMode},
 };
 use std::{io::Read, net::Ipv4Addr};
@@ -40,7 +39,7 @@ fn pod(id: InstanceId) -> PodRun {
         tuning: api::spec::Tuning::default(),
         logging: api::spec::Logging::default(),
         journal: Vec::new(),
-        system: api::system::SystemRules::default(),
+        system: api::spec::system::SystemRules::default(),
     };
     PodRun {
         id,
@@ -58,7 +57,7 @@ fn pod(id: InstanceId) -> PodRun {
 #[test]
 fn the_runtime_passes_the_suite() {
     let runtime = FakeRuntime::new(ContainerKind::App);
-    suite::runtime(&runtime, &pod(InstanceId(7))).unwrap();
+    conformance::runtime(&runtime, &pod(InstanceId(7))).unwrap();
 }
 
 #[test]
@@ -88,7 +87,7 @@ fn the_network_passes_the_suite() {
         further: Vec::new(),
         delegated: false,
     };
-    suite::network(&FakeNetwork::new(), &dataplane, &link).unwrap();
+    conformance::network(&FakeNetwork::new(), &dataplane, &link).unwrap();
 }
 
 struct EmptySource;
@@ -147,7 +146,7 @@ fn the_images_pass_the_suite() {
     images.add("sha256:aa", ImageConfig::default());
     let upper = std::env::temp_dir().join(format!("fake-upper-{}", std::process::id()));
     std::fs::create_dir_all(upper.join("etc")).unwrap();
-    let result = suite::commit(&images, "sha256:aa", &Upper { path: upper.clone(), ids: None });
+    let result = conformance::commit(&images, "sha256:aa", &Upper { path: upper.clone(), ids: None });
     std::fs::remove_dir_all(&upper).unwrap();
     result.unwrap();
 }

@@ -5,8 +5,8 @@
 //! they end.
 
 mod api;
-mod names;
-mod outside;
+mod dns_interface;
+mod external;
 mod prober;
 mod replica;
 mod writer;
@@ -15,9 +15,9 @@ use crate::dns::Upstreams;
 use ::api::{Error, Result};
 use base::supervise::Scope;
 use discovery::{Batch, Command, Outcome};
+pub use external::{Access, ExternalConsul};
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use ipnet::IpNet;
-pub use outside::{Access, ExternalConsul};
 use replica::Replica;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -76,10 +76,10 @@ pub async fn serve(options: Options, upstream: Arc<dyn Upstream>, scope: &Scope)
     scope.component("replica", Arc::clone(&replica).follow(Arc::clone(&upstream)));
     let writer = Writer::start(upstream, Arc::clone(&replica), scope);
     let endpoint = Arc::new(Endpoint { options, replica, writer });
-    names::serve(&endpoint, scope)?;
+    dns_interface::serve(&endpoint, scope)?;
     api::serve(&endpoint, scope)?;
     prober::start(&endpoint, scope);
-    outside::start(&endpoint, scope);
+    external::start(&endpoint, scope);
     Ok(())
 }
 

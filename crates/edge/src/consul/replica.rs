@@ -1,8 +1,7 @@
 //! A copy of the manager's state that follows it, and answers while the manager is away.
 
 use super::Upstream;
-use base::backoff::Backoff;
-use base::sync::IgnorePoison as _;
+use base::{backoff::Backoff, sync::IgnorePoison as _};
 use discovery::{Batch, Change, Entry, Origin, State};
 use futures_util::StreamExt as _;
 use std::{

@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn addresses_of_networks_with_ipv6_have_aaaa_and_ptr_records() {
         let names = [("web".to_owned(), vec![[10, 9, 0, 5].into(), [10, 9, 1, 5].into()])].into();
-        let ipv6 = [("10.9.0.0/24".parse().unwrap(), api::ipv6::Prefix("fd00::/64".parse().unwrap()))].into();
+        let ipv6 = [("10.9.0.0/24".parse().unwrap(), api::network::ipv6::Prefix("fd00::/64".parse().unwrap()))].into();
         let zone = zone(0).with_names(Arc::new(NameTable { names, ipv6, ..NameTable::default() }));
         let ask = |name: &str, kind| reply(&zone, &question(name, kind, None), Transport::Udp).0;
         let data = |message: Message| message.answers.iter().map(|record| record.data.to_string()).collect::<Vec<_>>();

@@ -2,10 +2,10 @@
 
 use super::{
     answer::is_single_label,
+    dead_backends,
     question::{HEADER_LEN, KIND_AND_CLASS, Question, Transport, error_reply, question_end},
-    silence::ResolverHealth,
-    stream::{read_message, write_message},
-    withhold,
+    resolver_health::ResolverHealth,
+    tcp_framing::{read_message, write_message},
 };
 use base::sync::IgnorePoison as _;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
@@ -130,7 +130,7 @@ impl Forwarder {
         if withheld.is_empty() || !is_ours() {
             return answer;
         }
-        withhold::remove(&answer, &withheld).unwrap_or(answer)
+        dead_backends::remove(&answer, &withheld).unwrap_or(answer)
     }
 
     /// Who can answer this question.

@@ -5,23 +5,22 @@
 //! SOA. Addresses of the cluster's range have PTR records, or do not exist. Everything else goes to the server's own resolvers.
 //! Every reply carries its question.
 
-pub(crate) mod alias;
 pub(crate) mod answer;
-mod datagrams;
+pub(crate) mod cname;
+mod dead_backends;
 pub(crate) mod forward;
 pub(crate) mod question;
 pub(crate) mod reply;
+mod resolver_health;
 pub(crate) mod serve;
-mod silence;
-mod stream;
-mod withhold;
+mod tcp_framing;
+mod udp_batch;
 mod zone;
 
 pub use forward::Upstreams;
 
 use api::assignment::NameTable;
-use base::supervise::Scope;
-use base::sync::IgnorePoison as _;
+use base::{supervise::Scope, sync::IgnorePoison as _};
 use forward::Forwarder;
 use hickory_proto::{ProtoError, rr::Name};
 use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt};

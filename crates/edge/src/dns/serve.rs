@@ -1,11 +1,11 @@
 //! Sockets: questions in, answers out. What we know is answered in the loop itself; only what others must answer becomes a job.
 
 use super::{
-    alias,
-    datagrams::Inbox,
+    cname,
     forward::Forwarder,
     question::{HEADER_LEN, Transport, Verdict, error_reply},
-    stream::{read_message, write_message},
+    tcp_framing::{read_message, write_message},
+    udp_batch::Inbox,
 };
 use base::supervise::Scope;
 use hickory_proto::op::ResponseCode;
@@ -109,7 +109,7 @@ fn complete_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, reply: Vec<
     let Some(turn) = shared.forwarder().try_acquire() else { return Some(reply) };
     let shared = Arc::clone(shared);
     scope.job(async move {
-        client.send_reply(&alias::complete(shared.forwarder(), reply, Transport::Udp).await).await;
+        client.send_reply(&cname::complete(shared.forwarder(), reply, Transport::Udp).await).await;
         drop(turn);
     });
     None
@@ -152,7 +152,7 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &impl Que
         let verdict = shared.handle(&question, Transport::Tcp, from);
         let reply = match verdict {
             Verdict::Reply(reply) => reply,
-            Verdict::Alias(reply) => alias::complete(shared.forwarder(), reply, Transport::Tcp).await,
+            Verdict::Alias(reply) => cname::complete(shared.forwarder(), reply, Transport::Tcp).await,
             Verdict::Ignore => return Ok(()),
             Verdict::Forward => match shared.forwarder().try_acquire() {
                 Some(_turn) => shared.forwarder().forward(&question, Transport::Tcp).await,

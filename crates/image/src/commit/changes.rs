@@ -1,11 +1,11 @@
 //! What a container changed of its image's files: its writable layer beside the layers below. Only names are looked at, not content.
 
-use super::walk::{MAX_DEPTH, OPEN_FLAGS, sorted_names};
+use super::layer_writer::{MAX_DEPTH, OPEN_FLAGS, sorted_names};
 use crate::{
-    digest::Digest,
     error::{Error, Result, io_error},
-    helper,
+    format::digest::Digest,
     store::ContentStore,
+    unpack::spawn,
 };
 use api::stream::{ChangeKind, FileChange};
 use driver::image::Upper;
@@ -28,7 +28,7 @@ use std::{
     },
     path::{Path, PathBuf},
 };
-use tarball::attributes::{self, IdMap};
+use tarball::xattrs::{self, IdMap};
 
 /// The changes, those of a directory behind it. Names that are `ours` are left out, with all below them.
 pub fn changes(store: &ContentStore, base: &Digest, upper: &Upper, excluded: &[PathBuf]) -> Result<Vec<FileChange>> {
@@ -63,7 +63,7 @@ impl Lower {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(io_error("look at", &path)(error)),
                 Ok(there) if there.is_dir() => {
-                    let hides = helper::is_opaque(&path);
+                    let hides = spawn::is_opaque(&path);
                     found.push(path);
                     if hides {
                         break;
@@ -89,7 +89,7 @@ impl Lower {
     /// Whether the directory was only copied up, for something in it.
     fn has_same_attributes(&self, now: &FileStat, ids: Option<IdMap>) -> bool {
         let before = self.0.first().and_then(|path| fs::symlink_metadata(path).ok());
-        let owner = (attributes::container_id(now.st_uid, ids), attributes::container_id(now.st_gid, ids));
+        let owner = (xattrs::container_id(now.st_uid, ids), xattrs::container_id(now.st_gid, ids));
         before.is_some_and(|before| before.mode() == now.st_mode && (before.uid(), before.gid()) == owner)
     }
 }
@@ -129,8 +129,7 @@ impl Diff<'_> {
         };
         let was = !matches!(before, LowerEntry::Nothing);
         let opened = open(dir, name, &stat).map_err(read_error(path))?;
-        let found =
-            opened.as_ref().map(|opened| attributes::read(opened.as_fd(), self.ids)).transpose().map_err(read_error(path))?;
+        let found = opened.as_ref().map(|opened| xattrs::read(opened.as_fd(), self.ids)).transpose().map_err(read_error(path))?;
         let found = found.unwrap_or_default();
         if found.whiteout || kind(&stat) == SFlag::S_IFCHR && stat.st_rdev == 0 {
             if was {

@@ -1,9 +1,11 @@
 //! The new image's configuration: the base's with changes. What we do not know of it stays as it is.
 
 use crate::{
-    digest::Digest,
     error::{Error, Result},
-    manifest::{self, KIND_LABEL},
+    format::{
+        digest::Digest,
+        manifest::{self, KIND_LABEL},
+    },
 };
 use api::{
     image::{ConfigChange, HistoryLine, ImageConfig, ORIGIN_LABELS},

@@ -4,19 +4,20 @@
 //! compressed, and unpacked by the confined process. So what runs here is what others unpack, and nothing is trusted that a
 //! container wrote. Memory grows with the entries of one directory and with files of several names, not with size.
 
-pub mod archive;
+pub mod add_archive;
+pub mod build_layers;
 pub mod changes;
 mod config;
-pub mod layers;
-mod walk;
+mod layer_writer;
 
 use crate::{
-    digest::Digest,
     error::{Error, Result, io_error},
-    layer::{self, BlobMode, Expected},
-    manifest::{Descriptor, Document, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
-    marker::Marker,
-    store::{ContentStore, Layer, Part, Work, layer_descriptor},
+    format::{
+        digest::Digest,
+        manifest::{Descriptor, Document, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
+    },
+    import::layer::{self, BlobMode, Expected},
+    store::{ContentStore, Layer, Part, Work, layer_descriptor, marker::Marker},
 };
 use api::image::{ConfigChange, ImageProgress, LocalImage};
 use driver::image::{Progress, Upper};
@@ -100,7 +101,7 @@ fn import_upper(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
     let root = File::open(&upper.path).map_err(io_error("open", &upper.path))?;
     let (archive, into) = io::pipe().map_err(|source| Error::Io { what: "cannot make a pipe".to_owned(), source })?;
     let (written, taken) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| walk::write_archive(&root, upper.ids, BufWriter::with_capacity(BUFFER_BYTES, into)));
+        let writer = scope.spawn(|| layer_writer::write_archive(&root, upper.ids, BufWriter::with_capacity(BUFFER_BYTES, into)));
         let taken = layer::import_layer(
             work,
             archive,

@@ -2,12 +2,14 @@
 
 use super::{ImageLimit, spool::Files};
 use crate::{
-    compression::{Compression, read_full},
     error::{Error, Result, io_error},
-    fetch,
-    layer::{self, BlobMode, Expected},
-    manifest::{self, Configuration, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
+    format::{
+        compression::{Compression, read_full},
+        manifest::{self, Configuration, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
+    },
+    import::layer::{self, BlobMode, Expected},
     store::{Layer, Part, Work, layer_descriptor},
+    transfer::fetch,
 };
 use api::image::LocalImage;
 use driver::image::LoadedImage;

@@ -1,16 +1,19 @@
 //! Takes in an archive: which of the three forms it has is seen from its first entry.
 
 mod docker;
+pub mod layer;
 mod oci;
-pub mod root;
+pub mod rootfs;
 mod spool;
 
 use crate::{
-    compression::{Compression, Decoder, read_full},
-    digest::Digest,
     error::{Error, Result},
-    layer::BlobMode,
-    name,
+    format::{
+        compression::{Compression, Decoder, read_full},
+        digest::Digest,
+        name,
+    },
+    import::layer::BlobMode,
     store::{ContentStore, Work},
     tarball::{TarError, Walker},
 };
@@ -70,8 +73,8 @@ fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, limit: Im
     if !is_layout {
         (work.progress)(ImageProgress::Working { message: format!("unpacking {name}") });
         let keep = if compression == Compression::Plain { BlobMode::Compressed } else { BlobMode::Verbatim };
-        let layer = root::import_layer(work, input, name, keep)?;
-        return Ok(vec![LoadedImage { names: Vec::new(), image: root::create_image(work, layer, &[])? }]);
+        let layer = rootfs::import_layer(work, input, name, keep)?;
+        return Ok(vec![LoadedImage { names: Vec::new(), image: rootfs::create_image(work, layer, &[])? }]);
     }
     let input = BufReader::with_capacity(PEEK_BYTES, input);
     let decoder = Decoder::new(input, compression).map_err(|e| Error::content(format!("{name}: {e}")))?;

@@ -2,12 +2,16 @@
 
 use super::{ImageLimit, spool::Files};
 use crate::{
-    digest::Digest,
     error::{Error, Result, io_error},
-    export::REF_NAME,
-    fetch::{self, LocalFirst, Source},
-    manifest::{self, Descriptor, Document, MAX_MANIFEST},
+    format::{
+        digest::Digest,
+        manifest::{self, Descriptor, Document, MAX_MANIFEST},
+    },
     store::{ImageClaim, Work},
+    transfer::{
+        export::REF_NAME,
+        fetch::{self, LocalFirst, Source},
+    },
 };
 use api::image::LocalImage;
 use driver::image::LoadedImage;

@@ -1,10 +1,9 @@
 //! Files of an archive in the staging directory, for forms that must be read in another order than they come.
 
 use crate::{
-    compression::read_full,
     error::{Error, Result, io_error},
-    layer::report_progress,
-    name,
+    format::{compression::read_full, name},
+    import::layer::report_progress,
     store::Work,
     tarball::{Kind, Walker},
 };

@@ -3,7 +3,7 @@
 
 use super::{
     failure::{Attempt, Failure},
-    reply::Reply,
+    response::Reply,
     transport::{Body, Credential, Request, Service, Transport},
 };
 use crate::error::Error;

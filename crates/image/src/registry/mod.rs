@@ -6,7 +6,8 @@
 mod auth;
 mod failure;
 mod headers;
-mod reply;
+pub mod options;
+mod response;
 mod retry;
 mod session;
 mod tls;
@@ -17,21 +18,23 @@ pub use session::{Endpoint, Security};
 pub use upload::Upload;
 
 use crate::{
-    digest::Digest,
     error::{Error, Result},
-    fetch::Source,
-    manifest::{self, MAX_MANIFEST, nullable},
-    registry_options::RegistryOptions,
+    format::{
+        digest::Digest,
+        manifest::{self, MAX_MANIFEST, nullable},
+    },
+    registry::options::RegistryOptions,
+    transfer::fetch::Source,
 };
 use api::view::LoginRequest;
 use driver::image::Progress;
 use failure::{Attempt, Failure};
 use oci_client::Reference;
-use reply::Reply;
 use reqwest::{
     Method, StatusCode, Url,
     header::{ACCEPT, CONTENT_RANGE, CONTENT_TYPE, LINK, LOCATION, RANGE},
 };
+use response::Reply;
 use retry::Schedule;
 use serde::Deserialize;
 use session::Session;

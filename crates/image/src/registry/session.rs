@@ -3,16 +3,16 @@
 use super::{
     auth::Authenticator,
     failure::{Attempt, Cause, Failure, is_temporary},
-    reply::Reply,
+    response::Reply,
     retry::{Retrier, Schedule},
     tls,
     transport::{Credential, PING_TIMEOUT, Request, Service, Transport, is_loopback},
 };
 use crate::{
     error::{Error, Result},
-    registry_options::RegistryOptions,
+    registry::options::RegistryOptions,
 };
-use api::{registry::outside::RegistryConnection, view::Login};
+use api::{image::registry::external::RegistryConnection, view::Login};
 use driver::image::Progress;
 use oci_client::Reference;
 use reqwest::{Method, StatusCode, Url};

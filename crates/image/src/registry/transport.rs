@@ -3,7 +3,7 @@
 use super::{
     Upload,
     failure::{Attempt, Failure},
-    reply::Reply,
+    response::Reply,
 };
 use crate::error::{Error, Result};
 use hyper_util::client::proxy::matcher::Matcher;

@@ -2,10 +2,10 @@
 
 use super::{
     Failure, Summary,
-    place::{Directories, entry_error, kind, os_str, remove, stat_entry},
+    directories::{Directories, entry_error, kind, os_str, remove, stat_entry},
 };
 use crate::{
-    name::{self, Role},
+    format::name::{self, Role},
     tarball::{Entry, Kind, TarError, Time, Walker},
 };
 use nix::{

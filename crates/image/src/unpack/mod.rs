@@ -8,8 +8,9 @@
 //! opaque, and the parent marks them, resolving each path strictly inside the layer and through no link.
 
 mod confine;
+mod directories;
 mod extract;
-mod place;
+pub(crate) mod spawn;
 
 use crate::tarball::TarError;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Base systems from packages: with a program in mmdebstrap's place for what goes wrong, and once with mmdebstrap itself.
 
-use crate::bed::*;
+use crate::fixtures::*;
 use api::{image::ImageProgress, spec::ContainerKind, view::BootstrapRequest};
 use driver::Images as _;
 use image::ContentStore;

@@ -1,6 +1,6 @@
 //! Images made of what a container changed, through a real overlay where it matters.
 
-use crate::bed::*;
+use crate::fixtures::*;
 use api::{
     image::{ConfigChange, ImageConfig, LocalImage},
     spec::ContainerKind,
@@ -147,12 +147,12 @@ fn the_store_passes_the_suite() {
     let store = test_store();
     let image = base(&store);
     let upper = upper(&store, "upper", |dir| fs::write(dir.join("file"), "content").unwrap());
-    driver::suite::commit(&store.store, &image.digest, &upper).unwrap();
+    driver::conformance::commit(&store.store, &image.digest, &upper).unwrap();
 }
 
 #[test]
 fn a_committed_image_has_the_containers_files_on_every_server() {
-    let (store, other) = (test_store(), crate::bed::test_store());
+    let (store, other) = (test_store(), crate::fixtures::test_store());
     let image = base(&store);
     let container = Mounted::new(&store, &image, "container");
     change(&container.root);

@@ -1,8 +1,8 @@
 //! Uploads in pieces, manifests that are kept as they came, and the ways out.
 
-use crate::bed::*;
+use crate::fixtures::*;
 use api::{
-    registry::{Code, Runnable},
+    image::registry::{Code, Runnable},
     view::ArchiveFormat,
 };
 use driver::{Content as _, Images as _, Uploads as _};
@@ -222,7 +222,7 @@ fn exported_archives_can_be_imported() {
     for format in [ArchiveFormat::Oci, ArchiveFormat::DockerArchive] {
         let mut archive = Vec::new();
         store.store.export(&image.digest, "team/web:1", format, &mut archive).unwrap();
-        let other = crate::bed::test_store();
+        let other = crate::fixtures::test_store();
         let again = other.import(&archive).unwrap();
         assert_eq!((again.config.clone(), again.layers.len()), (image.config.clone(), 2));
         assert_eq!(fs::read(top(&again, "more")).unwrap(), [7; 100_000]);

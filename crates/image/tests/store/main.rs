@@ -1,15 +1,15 @@
 //! The store as its callers see it, with the real confined process. Needs root.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
-mod bed;
+mod archive_formats;
 mod bootstrap;
 mod commit;
 mod content;
-mod cut;
-mod evil;
-mod forms;
-mod life;
-mod mock;
+mod fixtures;
+mod interrupted_pull;
+mod lifecycle;
+mod malicious_archives;
+mod mock_registry;
 mod outages;
 mod protocol;
 mod registry;

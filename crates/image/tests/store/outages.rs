@@ -1,6 +1,6 @@
 //! Registries that are slow, overloaded or briefly down.
 
-use crate::{bed::*, mock::*};
+use crate::{fixtures::*, mock_registry::*};
 use api::{
     image::ImageProgress,
     view::{Login, LoginRequest, PullRequest},

@@ -1,8 +1,8 @@
 //! Tag lists, tokens, redirects and proxies, as the distribution specification and Docker's documentation describe them.
 
-use crate::{bed::*, mock::*};
+use crate::{fixtures::*, mock_registry::*};
 use api::{
-    registry::outside::RegistryConnection,
+    image::registry::external::RegistryConnection,
     view::{Login, LoginRequest, PullRequest, PushRequest},
 };
 use driver::{Images as _, Registries as _};

@@ -1,6 +1,6 @@
 //! Pulls from Debian's docker-registry on loopback.
 
-use crate::bed::*;
+use crate::fixtures::*;
 use api::{
     image::ImageProgress,
     view::{PullRequest, PushRequest},
@@ -191,7 +191,7 @@ fn pushes_only_what_is_missing_and_the_digest_stays() {
     assert_eq!(store.store.push(&to("out/web:2"), &no_progress).unwrap(), digest);
     let told = run_tool("skopeo", &["inspect", "--tls-verify=false", &format!("docker://{}/out/web:2", registry.address)]);
     assert!(told.contains(&digest), "{told}");
-    let other = crate::bed::test_store();
+    let other = crate::fixtures::test_store();
     assert_eq!(other.store.pull(&registry.request("out/web:1"), &no_progress).unwrap().digest, digest);
     let by_digest = store.store.push(&to(&format!("web@{digest}")), &no_progress).unwrap_err();
     assert!(by_digest.message.ends_with("names a digest: an image is pushed to a tag"), "{by_digest}");

@@ -1,7 +1,7 @@
 //! Registries with private CAs, self-signed certificates and client certificates. `openssl` makes the certificates.
 
-use crate::{bed::*, mock::*};
-use api::{registry::outside::RegistryConnection, view::PullRequest};
+use crate::{fixtures::*, mock_registry::*};
+use api::{image::registry::external::RegistryConnection, view::PullRequest};
 use driver::{Images as _, Registries as _};
 use rustls::{
     RootCertStore, ServerConfig,

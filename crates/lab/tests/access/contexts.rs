@@ -131,5 +131,5 @@ fn only_hash_and_last_use_are_stored(lab: &Lab, link: &str) {
     assert!(find_token(lab, "scraper").api.unwrap().last_used.is_some());
     let state = ["store.redb", "events", "log"].map(|name| format!("/var/lib/roost/{name}")).join(" ");
     let found = |text: &str| lab.exec_on("s1", &words(&format!("grep -rqF {text} {state}"))).run().code;
-    assert_eq!((found(&find_token(lab, "").id), found(&link.parse::<api::access::Link>().unwrap().token)), (0, 1));
+    assert_eq!((found(&find_token(lab, "").id), found(&link.parse::<api::cluster::access::Link>().unwrap().token)), (0, 1));
 }

@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod contexts;
-mod deploy;
-mod inbound;
+mod deploy_role;
+mod firewalled_servers;
 mod roles;
 
-use lab::{Lab, OUTSIDE, Output, TestCommand, Window, eventually, line::words};
+use lab::{Lab, OUTSIDE, Output, TestCommand, Window, command_line::words, eventually};
 use std::{fs, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
@@ -43,7 +43,7 @@ fn with_contexts(lab: &Lab, command: TestCommand) -> TestCommand {
 fn add_context(lab: &Lab, name: &str, flags: &str) -> String {
     let link = ok(lab, &format!("token create --link --description {name} {flags}"));
     laptop(lab, &format!("context add --name {name}")).stdin(format!("{link}\r\n")).run().assert_code(0);
-    link.parse::<api::access::Link>().unwrap().token
+    link.parse::<api::cluster::access::Link>().unwrap().token
 }
 
 /// Saves the CA certificate where curl and skopeo are told to look.

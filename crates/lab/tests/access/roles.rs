@@ -127,7 +127,7 @@ fn every_role_may_do_what_the_table_says_and_nothing_else() {
     ok(&lab, &format!("addcheck told page http http://x/?key={CANARY} -H Authorization:{CANARY}"));
     ok(&lab, &format!("addcheck told program command /{CANARY}"));
     let tokens = ROLES.map(|role| add_context(&lab, role.split(':').next().unwrap(), &format!("--role {role}")));
-    crate::deploy::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
+    crate::deploy_role::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
     check_role_matrix(&lab, &tokens);
     for line in ["ls", "ps", "jobs", "servers", "images", "show web", "inspect web/1", "logs web", "why web", "lb list"] {
         assert!(!laptop(&lab, &format!("--context read {line}")).run().assert_code(0).stdout.contains(CANARY), "{line}");

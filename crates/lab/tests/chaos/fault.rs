@@ -1,7 +1,7 @@
 //! One random fault at a time, and its end.
 
 use crate::{TIMEOUT, log};
-use api::server::Liveness;
+use api::cluster::server::Liveness;
 use lab::{FullDisk, Lab, Process, Rng, eventually};
 use nix::sys::signal::Signal;
 use std::time::Duration;

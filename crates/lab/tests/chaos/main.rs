@@ -8,13 +8,13 @@
 
 mod change;
 mod fault;
-mod laws;
 mod model;
+mod properties;
 
 use fault::FaultScope;
 use lab::{Lab, Rng};
-use laws::Footprint;
 use model::Model;
+use properties::Footprint;
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
@@ -52,7 +52,7 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     // Every server has had a container, so that what stays of the first one is not taken for a trace.
     lab.ok(&["addjob", "tiny", "3", "--name", "first", "-r", "1", "--stop-timeout", "200ms", "--", "/bin/sleep", "600"]);
     lab.ok(&["deljob", "first"]);
-    laws::wait_until_empty(&lab);
+    properties::wait_until_empty(&lab);
     let before: Vec<_> = lab.servers().into_iter().map(|server| (lab.inventory(&server), server)).collect();
     let rounds = seconds.div_ceil(MAX_ROUND_SECONDS).max(3);
     let length = Duration::from_secs(seconds) / u32::try_from(rounds).unwrap();
@@ -63,8 +63,8 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
         log(&format!("round {round}, {mood:?}"));
         run_round(&lab, (&mut rng, &mut model), (mood, length));
         fault::recover(&lab);
-        laws::assert_converges(&lab, &mut model);
-        laws::remove_all(&lab, &mut model);
+        properties::assert_converges(&lab, &mut model);
+        properties::remove_all(&lab, &mut model);
         for (before, server) in &before {
             before.assert_no_leaks(&lab, server, TIMEOUT);
         }
@@ -72,7 +72,7 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     }
     log(&format!("{} changes acknowledged, {} cut off, {} refused", model.acknowledged, model.interrupted, model.refused));
     assert!(model.acknowledged > 0);
-    laws::assert_no_growth(&sizes);
+    properties::assert_no_growth(&sizes);
 }
 
 /// Changes and faults side by side, for so long.

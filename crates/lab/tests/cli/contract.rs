@@ -1,7 +1,7 @@
 //! The command line as a contract: formats, dry runs, both grammars, help, and what describes itself.
 
-use api::server::Liveness;
-use lab::{Lab, Output, TestCommand, binary, eventually, line::words};
+use api::cluster::server::Liveness;
+use lab::{Lab, Output, TestCommand, binary, command_line::words, eventually};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{collections::BTreeSet, process::Command, time::Duration};
@@ -363,7 +363,7 @@ fn the_api_describes_itself() {
     let socket = lab.socket("s1").display().to_string();
     let ask = |method: &str, path: &str| {
         let mut command = Command::new("curl");
-        if path == api::install::BINARY {
+        if path == api::cluster::install::BINARY {
             // The binary contains every sentence of the API.
             command.args(["-o", "/dev/null"]);
         }
@@ -386,7 +386,7 @@ fn the_api_describes_itself() {
             let (status, body) = ask(&method.to_uppercase(), &real);
             count += 1;
             assert!(
-                status != 405 && !body.contains("in this API") && (status == 200 || real != api::install::BINARY),
+                status != 405 && !body.contains("in this API") && (status == 200 || real != api::cluster::install::BINARY),
                 "{method} {path} is described and not there: {status} {body}"
             );
             assert!(status < 500 || serde_json::from_str::<api::Error>(&body).is_ok(), "{method} {path}: {status} {body}");

@@ -1,6 +1,6 @@
 //! The routes and flags of release f301db0, used as that release took them.
 
-use lab::{Lab, OUTSIDE, Output, RootFs, line::ok};
+use lab::{Lab, OUTSIDE, Output, RootFs, command_line::ok};
 use serde_json::{Value, json};
 
 #[track_caller]
@@ -26,7 +26,7 @@ fn the_output_formats_of_the_first_release_are_accepted() {
     let csv = ok(lab, "server show s1 -o csv");
     assert!(csv.stdout.starts_with("name ") && csv.stderr.contains("prints table"), "{csv}");
     assert_eq!(ok(lab, "version -o wide").stdout, ok(lab, "version").stdout);
-    lab::line::fails(lab, "version -o xml", 2, "xml");
+    lab::command_line::fails(lab, "version -o xml", 2, "xml");
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod api_lists;
 mod contract;
 mod deprecated;
-mod files;
-mod lists;
+mod file_encodings;
+mod first_commands;
+mod invalid_input;
 mod missing_names;
-mod newcomer;
-mod refusals;

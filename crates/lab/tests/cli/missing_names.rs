@@ -2,7 +2,7 @@
 
 use lab::{
     Lab,
-    line::{fails, ok, words},
+    command_line::{fails, ok, words},
 };
 
 /// Command lines, separated by semicolons and line ends. The container `c`, the job `j`, the volume `v`, the config `cf`, the secret `se` and

@@ -57,7 +57,7 @@ fn an_expiring_server_certificate_is_renewed() {
         eventually(TIMEOUT, "another certificate", || is_valid_for(&lab, server, 300));
     }
     eventually(TIMEOUT, "both servers are there", || {
-        lab.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive)
+        lab.server_views().iter().all(|view| view.liveness == api::cluster::server::Liveness::Alive)
     });
     lab.ok(&["exec", "web/1", "true"]);
     lab.ok(&["exec", "web/2", "true"]);

@@ -68,7 +68,9 @@ fn a_killed_server_is_replaced_within_seconds_and_keeps_nothing() {
     assert!(lost.contains("s2") && lost.contains("lost"), "{lost}");
     lab.sandbox(&["start", "s2"]).run().assert_code(0);
     eventually(TIMEOUT, "s2 is back", || {
-        lab.server_views().iter().any(|view| view.spec.name.as_str() == "s2" && view.liveness == api::server::Liveness::Alive)
+        lab.server_views()
+            .iter()
+            .any(|view| view.spec.name.as_str() == "s2" && view.liveness == api::cluster::server::Liveness::Alive)
     });
     before.assert_no_leaks(&lab, "s2", TIMEOUT);
     let now = lab.job("web");

@@ -1,6 +1,6 @@
 //! The current binary runs on the state and the backup that release befae8b wrote. `compat/make-fixture.sh` shows what they hold.
 
-use lab::{Lab, OUTSIDE, eventually, line::ok};
+use lab::{Lab, OUTSIDE, command_line::ok, eventually};
 use std::{fs, time::Duration};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);

@@ -226,7 +226,9 @@ fn each_rejection_is_one_sentence_and_changes_nothing() {
         lab.roost(&line.split(' ').collect::<Vec<_>>()).assert_code(2);
     }
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "s2 is lost", || lab.server_views().iter().any(|view| view.liveness == api::server::Liveness::Lost));
+    eventually(TIMEOUT, "s2 is lost", || {
+        lab.server_views().iter().any(|view| view.liveness == api::cluster::server::Liveness::Lost)
+    });
     says("commit c1 web", 8, "server s2 does not answer, and c1 is on it");
     says("clone c1 s1:c2", 8, "server s2 does not answer, and c1 is on it");
     says("snapshot c1 later", 8, "server s2 does not answer, and c1 is on it");

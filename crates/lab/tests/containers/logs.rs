@@ -58,7 +58,7 @@ fn logs_include_a_new_instance_before_it_replaces_the_old_one() {
     let lab = Lab::with_tiny(1);
     let flags = "addjob tiny 1 --name web --stop-timeout 0 --health-interval 200ms --health-start-period 60s";
     let check = ["--health-cmd", "ls /ready", "--", "/bin/sh", "-c", "echo old; touch /ready; sleep 600"];
-    lab.ok(&[&lab::line::words(flags)[..], &check].concat());
+    lab.ok(&[&lab::command_line::words(flags)[..], &check].concat());
     let before = lab.command(&["logs", "-f", "web"]).start();
     eventually(TIMEOUT, "the old one", || before.stdout() == "old\n");
     lab.ok(&["upgradejob", "web", "--detach", "--", "/bin/sh", "-c", "echo never ready; sleep 600"]);

@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod clone;
-mod given;
-mod life;
+mod lifecycle;
 mod logs;
-mod order;
+mod projected_files;
+mod start_order;
 mod streams;
 mod system;
 mod template;

@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod clients;
+mod dns;
 mod endpoints;
-mod names;
+mod flockport;
 mod patroni;
-mod seed;
 mod services;
 mod vip;

@@ -1,6 +1,6 @@
 //! Debian's Patroni elects the primary of two PostgreSQL servers through an endpoint.
 
-use lab::{Background, Lab, TestCommand, eventually, line::words, unpack_debs};
+use lab::{Background, Lab, TestCommand, command_line::words, eventually, unpack_debs};
 use std::{
     fs,
     os::unix::fs::{PermissionsExt as _, chown},

@@ -6,7 +6,7 @@ mod archives;
 mod commands;
 mod flags;
 mod kernel;
-mod lines;
+mod readme_commands;
 mod tutorial;
 mod volumes;
 

@@ -1,6 +1,6 @@
 //! A case: a folder below `crates/lab/dockerfiles` with a Dockerfile, the context it is built from, and `case.toml`.
 
-use crate::make::FileSpec;
+use crate::build_context::FileSpec;
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

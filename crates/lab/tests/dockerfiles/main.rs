@@ -5,24 +5,24 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
+mod accepted_differences;
+mod build_context;
+mod builders;
 mod case;
 mod compare;
-mod ground;
 mod image;
-mod make;
 mod run;
-mod table;
 mod tree;
 
+use accepted_differences::Table;
+use builders::Builders;
 use case::Case;
-use ground::Builders;
 use run::Report;
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
     time::Duration,
 };
-use table::Table;
 
 /// At least so many Dockerfiles are built.
 const MIN_CASES: usize = 40;

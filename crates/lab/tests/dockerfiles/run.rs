@@ -1,12 +1,12 @@
 //! A case, built by both and compared.
 
 use crate::{
+    accepted_differences::matches,
+    build_context::{self, FileSpec},
+    builders::{Builders, Request},
     case::{Case, ExpectedError, Rebuild},
     compare::{CompareOptions, Difference, compare},
-    ground::{Builders, Request},
     image::Image,
-    make::{self, FileSpec},
-    table::matches,
 };
 use lab::Output;
 use std::{path::PathBuf, time::Duration};
@@ -62,11 +62,11 @@ impl CaseRun<'_> {
 
     /// Makes files in both contexts.
     fn create_files(&self, files: &[FileSpec]) {
-        BOTH.iter().for_each(|builder| make::create_files(&self.context(builder), files));
+        BOTH.iter().for_each(|builder| build_context::create_files(&self.context(builder), files));
     }
 
     fn prepare(&mut self) {
-        BOTH.iter().for_each(|builder| make::copy_context(&self.case.folder, &self.context(builder)));
+        BOTH.iter().for_each(|builder| build_context::copy_context(&self.case.folder, &self.context(builder)));
         self.create_files(&self.case.make);
         for before in &self.case.before {
             let request = self.request(ROOST, (&before.file, &before.name), &[]);

@@ -4,9 +4,9 @@
 
 mod links;
 mod page;
-mod reader;
+mod runner;
 
-use reader::Start;
+use runner::Start;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -18,7 +18,7 @@ macro_rules! pages {
         $(#[test]
         $(#[$mark])*
         fn $test() {
-            reader::run_page($path, $start);
+            runner::run_page($path, $start);
         })*
     };
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod build;
-mod outside;
+mod external_registries;
 mod platforms;
 mod push;
 mod registry;

@@ -17,7 +17,7 @@ fn a_server_of_another_architecture_gets_no_instances_and_errors_explain_why() {
     let _daemon = lab.exec_on("s2", &["setarch", "linux32", &binary().display().to_string(), "daemon"]).start();
     eventually(TIMEOUT, "s2 reports another architecture", || {
         let servers = lab.server_views();
-        servers[0].spec.facts.arch != servers[1].spec.facts.arch && servers[1].liveness == api::server::Liveness::Alive
+        servers[0].spec.facts.arch != servers[1].spec.facts.arch && servers[1].liveness == api::cluster::server::Liveness::Alive
     });
     lab.import("tiny", lab::RootFs::tiny());
 

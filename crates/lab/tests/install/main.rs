@@ -2,15 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-mod bed;
-mod cloud;
-mod rented;
-mod shells;
+mod cloud_init;
+mod cloud_root;
+mod completion;
+mod fixture;
 mod ssh;
 mod systemd;
 mod vm;
 
-use lab::{Output, TestCommand, Window, line::words};
+use lab::{Output, TestCommand, Window, command_line::words};
 use std::{process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.

@@ -1,9 +1,9 @@
 //! `server add`, `check` and `delete` against a real sshd. One machine goes through its whole life.
 
 use crate::{
-    WINDOW, assert_printed,
-    bed::{Fixture, PASSWORD},
-    cloud, words,
+    WINDOW, assert_printed, cloud_init,
+    fixture::{Fixture, PASSWORD},
+    words,
 };
 use std::{fs, net::TcpListener};
 
@@ -23,7 +23,7 @@ fn a_machine_is_checked_added_and_deleted() {
     the_last_run_finishes(&fixture);
     check_deletion(&fixture);
     assert_eq!(fixture.sh("dpkg-query --show"), packages);
-    cloud::user_data_joins(&fixture);
+    cloud_init::user_data_joins(&fixture);
 }
 
 fn check_logins(fixture: &Fixture) {

@@ -9,24 +9,16 @@ mod balancers;
 mod busybox;
 mod certificates;
 mod databases;
-mod db_clients;
-mod db_settings;
-mod db_upgrades;
 mod dumps;
-mod floating;
-mod host;
-mod interim_responses;
-mod kernel;
-mod promotion;
+mod floating_ips;
+mod flockport;
+mod host_config;
+mod l4_balancers;
 mod proxying;
-mod redundant;
 mod rollouts;
-mod seed;
-mod site_lookup;
-mod sites;
 mod webserver;
 
-use lab::{Lab, OUTSIDE, Output, line::words};
+use lab::{Lab, OUTSIDE, Output, command_line::words};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.

@@ -4,7 +4,7 @@ use crate::{
     MEGABYTE, TIMEOUT, ok, random_bytes, script, server_and_state, stored_paths, tree, volume_dir, wait_for_transfer,
     wait_until_ended, words,
 };
-use api::transfer::{TransferState as State, TransferView};
+use api::cluster::transfer::{TransferState as State, TransferView};
 use lab::{Background, Lab, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, io::Write as _, process::Command, time::Duration};

@@ -2,7 +2,7 @@
 
 use crate::{TIMEOUT, fails, ok, script, words};
 use api::{
-    follow::{Freshness, ImageUse},
+    image::updates::{Freshness, ImageUse},
     plan::RolloutState,
 };
 use lab::{Background, Lab, RootFs, eventually};

@@ -7,10 +7,11 @@ mod faults;
 mod follow;
 mod tree;
 
-use api::transfer::{TransferState, TransferView};
+use api::cluster::transfer::{TransferState, TransferView};
 use lab::{
-    Lab, eventually_some,
-    line::{fails, ok, script, words},
+    Lab,
+    command_line::{fails, ok, script, words},
+    eventually_some,
 };
 use std::{fs, io::Read as _, path::PathBuf, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Encrypted networks: nobody between the servers reads them, what carries them comes back when it was killed, and goes with the last one.
 
-use crate::further::{assert_connected, members, run_httpd};
-use lab::{Lab, eventually, frames::Link};
+use crate::custom_networks::{assert_connected, members, run_httpd};
+use lab::{Lab, eventually, network::frames::Link};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 

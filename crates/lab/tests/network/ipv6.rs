@@ -1,9 +1,9 @@
 //! IPv6 beside IPv4: on every type of network, between networks, to the world, and against forged packets.
 
-use crate::{TIMEOUT, further::run_httpd};
+use crate::{TIMEOUT, custom_networks::run_httpd};
 use lab::{
     Lab, OUTSIDE, eventually,
-    frames::{Link, frame},
+    network::frames::{Link, frame},
 };
 use std::net::Ipv6Addr;
 

@@ -2,13 +2,14 @@
 
 use crate::{
     TIMEOUT,
-    further::{reaches, run_httpd},
+    custom_networks::{reaches, run_httpd},
     ipv6::shell,
 };
 use lab::{
-    Lab, OUTSIDE, eventually,
-    frames::{Link, Station, arp, frame, ipv4},
-    line::words,
+    Lab, OUTSIDE,
+    command_line::words,
+    eventually,
+    network::frames::{Link, Station, arp, frame, ipv4},
 };
 
 #[test]

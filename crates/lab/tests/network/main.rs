@@ -2,18 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
-mod address;
-mod announced;
+mod bgp;
+mod custom_networks;
+mod default_network;
 mod encrypted;
-mod first;
-mod further;
 mod ipv6;
+mod key_rotation;
 mod lan;
-mod many;
+mod many_networks;
 mod nat;
 mod port_ranges;
-mod rotation;
 mod rules;
+mod static_address;
 
 use lab::{Client, Lab, OUTSIDE, eventually};
 use std::{

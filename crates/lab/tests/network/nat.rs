@@ -1,6 +1,6 @@
 //! Servers behind NAT: they reach the others over WireGuard, and each other through a relay.
 
-use crate::further::{assert_connected, members, run_httpd};
+use crate::custom_networks::{assert_connected, members, run_httpd};
 use lab::{Lab, OUTSIDE, RootFs, eventually};
 use std::time::Duration;
 

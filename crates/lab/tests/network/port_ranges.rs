@@ -2,8 +2,9 @@
 
 use super::TIMEOUT;
 use lab::{
-    Lab, Netns, OUTSIDE, eventually,
-    line::{fails, ok},
+    Lab, Netns, OUTSIDE,
+    command_line::{fails, ok},
+    eventually,
 };
 use serde_json::json;
 use std::{

@@ -1,6 +1,6 @@
 //! Rules between networks: who connects to whom, from every kind of network to every other, on one server and on two.
 
-use crate::further::run_httpd;
+use crate::custom_networks::run_httpd;
 use lab::{Lab, eventually};
 use std::time::Duration;
 
@@ -102,7 +102,7 @@ fn a_denial_holds_for_open_connections_and_virtual_addresses() {
     for line in
         ["network add blue", "rule add allow blue default", "addjob tiny 1 --name web --vip 10.0.0.80 --vip-port 80 -- httpd -f"]
     {
-        lab::line::ok(lab, line);
+        lab::command_line::ok(lab, line);
     }
     run_httpd(lab, "client", &["--network", "blue"]);
     eventually(TIMEOUT, "the virtual address answers", || connects(lab, "client", "10.0.0.80", "80"));

@@ -5,8 +5,8 @@ mod commands;
 mod copies;
 mod data;
 mod drivers;
-mod homes;
 mod moves;
+mod placement;
 #[path = "../moving/tree.rs"]
 mod tree;
 
@@ -15,7 +15,7 @@ mod shared;
 
 use lab::{
     Lab,
-    line::{fails, ok, script, words},
+    command_line::{fails, ok, script, words},
 };
 use std::{path::PathBuf, time::Duration};
 

@@ -118,7 +118,7 @@ fn move_with_fault(lab: &Lab, [from, to]: [&str; 2], (stage, victim): (Stage, Vi
         fs::write(&hold, "").unwrap();
     }
     eventually(TIMEOUT, "all servers are up", || {
-        lab.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive)
+        lab.server_views().iter().all(|view| view.liveness == api::cluster::server::Liveness::Alive)
     });
     let client = lab
         .command(&words(&format!("volume move data {to} --bwlimit {}", if stage == Stage::Copying { "4M" } else { "1G" })))

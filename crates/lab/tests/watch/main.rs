@@ -8,8 +8,9 @@ mod secrets;
 mod webhooks;
 
 use lab::{
-    Lab, Output, TestCommand, eventually, eventually_some,
-    line::{ok, words},
+    Lab, Output, TestCommand,
+    command_line::{ok, words},
+    eventually, eventually_some,
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;

@@ -59,7 +59,7 @@ fn start_workloads(lab: &Lab) {
     lab.ok(&[&words("run -d --name s2:busy --cpus 0.05 --memory 64M tiny /bin/sh -c")[..], &[&busy]].concat());
     ok(lab, "webhook add ops http://127.0.0.1:9/ --event image");
     // Only its certificate matters, so its image needs no Nginx.
-    let (certificate, key) = wire::site::self_signed("a.example").unwrap();
+    let (certificate, key) = wire::certificates::site::self_signed("a.example").unwrap();
     let site = json!({"backend": "job:web:80", "tls": {"certificate": certificate, "key": {"value": base64(&key)}}});
     put(lab, "webservers/front", &json!({"server": "s1", "image": {"name": "tiny"}, "sites": {"a.example": site}}));
 }

@@ -1,7 +1,7 @@
 //! Versions of secrets, rotations of their key that are killed, and recovery. A canary is searched for at the end.
 
 use crate::{TIMEOUT, base64, host_command, kill, ok, put, restart_manager, run_with_stdin, words};
-use api::keyring::KeyringView;
+use api::cluster::keyring::KeyringView;
 use lab::{Lab, eventually, eventually_some, is_long};
 use nix::sys::signal::Signal;
 use serde_json::json;

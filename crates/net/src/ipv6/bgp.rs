@@ -2,7 +2,7 @@
 //!
 //! IPv6 has sessions of its own, between the servers' transit addresses: a further channel would restart the sessions of IPv4.
 
-use api::{
+use api::network::{
     dataplane::{Segment, Uplink},
     ipv6::TRANSIT,
 };

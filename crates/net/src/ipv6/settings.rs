@@ -1,6 +1,9 @@
 //! The kernel's IPv6 settings, changed so that the server's own IPv6 works as before.
 
-use crate::{error::Result, kernel::observe::Link, sysctl};
+use crate::{
+    error::Result,
+    kernel::{queries::Link, sysctl},
+};
 
 /// Values of `accept_ra`: accept router advertisements only while forwarding is off, or always.
 const UNLESS_FORWARDING: u8 = 1;

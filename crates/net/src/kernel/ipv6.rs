@@ -1,12 +1,12 @@
 //! Netlink messages about IPv6 addresses, neighbours, routes and policy rules.
 
-use super::order::{Change, address_request, neighbour_message, subnet_request, wrap_neighbour_message};
+use super::requests::{Change, address_request, neighbour_message, subnet_request, wrap_neighbour_message};
 use crate::{
     error::Result,
-    netlink::{Netlink, Request},
-    ours::PROTOCOL,
+    identifiers::PROTOCOL,
+    kernel::netlink::{Netlink, Request},
 };
-use api::ipv6::TRANSIT;
+use api::network::ipv6::TRANSIT;
 use ipnet::Ipv6Net;
 use rtnetlink::{
     packet_core::NLM_F_CREATE,

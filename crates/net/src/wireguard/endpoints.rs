@@ -3,7 +3,7 @@
 //! Such a peer does not notice that this server has restarted until its session expires, minutes later. Its keepalives hold the NAT mapping
 //! open meanwhile, so this server can begin a new session at the remembered endpoint.
 
-use api::wireguard::PublicKey;
+use api::network::wireguard::PublicKey;
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf};
 
 /// One file for each interface that has such peers, in this directory.

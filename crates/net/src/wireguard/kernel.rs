@@ -3,9 +3,9 @@
 use super::state::{LinkState, LinkUpdate, PeerState, PeerUpdate};
 use crate::{
     error::{Error, Result},
-    plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested, parse_error},
+    kernel::raw_netlink::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested, parse_error},
 };
-use api::wireguard::PublicKey;
+use api::network::wireguard::PublicKey;
 use base::sync::IgnorePoison as _;
 use ipnet::IpNet;
 use rtnetlink::sys::protocols::NETLINK_GENERIC;

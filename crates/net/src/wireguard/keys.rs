@@ -1,7 +1,7 @@
 //! Key pairs of a server's links. They are made here, kept in files for root only, and nothing but public halves is ever told.
 
 use crate::error::{Error, Result};
-use api::{
+use api::network::{
     dataplane::WIREGUARD_INTERFACE,
     mesh::{OwnKeys, Rotation},
     wireguard::PublicKey,

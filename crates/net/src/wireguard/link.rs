@@ -3,15 +3,17 @@
 use crate::{
     error::{Error, Result},
     kernel::{
-        observe::Link,
-        order::{Change, address_request, link_request, set_up_flag, subnet_request},
+        netlink::{Netlink, Request},
+        queries::Link,
+        requests::{Change, address_request, link_request, set_up_flag, subnet_request},
+        sysctl,
     },
-    netlink::{Netlink, Request},
-    paths::{Difference, difference},
-    repairs::without_ipv6,
-    sysctl,
+    links::{
+        repairs::without_ipv6,
+        routing::{Difference, difference},
+    },
 };
-use api::wireguard::WireGuardLink;
+use api::network::wireguard::WireGuardLink;
 use ipnet::IpNet;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use std::{collections::BTreeSet, io};

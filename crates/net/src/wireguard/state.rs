@@ -1,7 +1,7 @@
 //! How a link is, and what makes it as it must be: values that both ways of carrying it understand.
 
 use super::keys::PrivateKey;
-use api::wireguard::{PublicKey, WireGuardLink, WireGuardPeer};
+use api::network::wireguard::{PublicKey, WireGuardLink, WireGuardPeer};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::{

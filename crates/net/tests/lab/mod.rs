@@ -4,7 +4,7 @@
 use api::{
     InstanceId,
     assignment::Route,
-    dataplane::{BRIDGE, Bridge, Dataplane, Overlay, PodLink, Remote, TUNNEL, VXLAN_PORT, tunnel_mac},
+    network::dataplane::{BRIDGE, Bridge, Dataplane, Overlay, PodLink, Remote, TUNNEL, VXLAN_PORT, tunnel_mac},
     spec::{NetworkMode, Protocol},
 };
 use net::{KernelNetwork, Options, wireguard};

@@ -1,7 +1,7 @@
 //! Servers with a WireGuard link each, to all the others.
 
 use crate::lab::{Host, Lab, run};
-use api::wireguard::{PORT, PublicKey, WireGuardLink, WireGuardPeer};
+use api::network::wireguard::{PORT, PublicKey, WireGuardLink, WireGuardPeer};
 use base::env::instant;
 use net::wireguard::{LinkState, Options, WireGuard};
 use nix::{
@@ -32,7 +32,7 @@ static WIREGUARD_ENTRY: extern "C" fn() = wireguard_entry;
 extern "C" fn wireguard_entry() {
     let args: Vec<_> = std::env::args_os().skip(1).collect();
     if args.first().is_some_and(|first| first == "wireguard") {
-        let code = net::wireguard::tunnel::main(&args[1..]);
+        let code = net::wireguard::userspace::main(&args[1..]);
         std::process::exit(i32::from(code != std::process::ExitCode::SUCCESS));
     }
 }

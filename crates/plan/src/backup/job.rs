@@ -1,14 +1,14 @@
 //! Jobs in backups: which volumes belong to one, and on which servers they are restored.
 
-use super::{copy, gather::ServerContents};
+use super::{consolidate::ServerContents, restored_container};
 use crate::{
-    template::{effective_revision, template_of},
-    volume::{is_shared, servers_of},
+    storage::volume::{is_shared, servers_of},
+    workload::template::{effective_revision, template_of},
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
+    cluster::server::Liveness,
     plan::{Completed, Home, JobPlan, Owner, Wanted},
-    server::Liveness,
     spec::{JobSpec, PodTemplate},
     volume::anonymous::Slot,
 };
@@ -35,7 +35,7 @@ pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTree
 
 /// The server of each slot that has data on one server.
 pub fn homes(state: &ClusterState, name: &Name) -> BTreeMap<u32, Name> {
-    let has_data = template(state, name).is_some_and(|template| crate::data::has_data(state, template));
+    let has_data = template(state, name).is_some_and(|template| crate::storage::locality::has_data(state, template));
     let Some(plan) = state.job_plans.get(name).filter(|_| has_data) else { return BTreeMap::new() };
     let placed = plan.placements.iter().filter(|at| at.wanted == Wanted::Run).map(|at| (at.slot, at.server.clone()));
     placed.chain(plan.homes.iter().map(|home| (home.slot, home.server.clone()))).collect()
@@ -138,7 +138,7 @@ impl Request<'_> {
         match (self.copy_name, Slot::from_volume_name(volume)) {
             (None, _) => volume.to_owned(),
             (Some(name), Some(slot)) if slot.job == self.name.as_str() => volume.replacen(slot.job, name.as_str(), 1),
-            (Some(name), _) => copy::copy_volume_name(name, volume),
+            (Some(name), _) => restored_container::copy_volume_name(name, volume),
         }
     }
 
@@ -202,7 +202,7 @@ impl Request<'_> {
             vip.weights.retain(|server, _| self.cluster.servers.contains_key(server));
         }
         if let Some(name) = self.copy_name {
-            (spec.name, spec.template) = (name.clone(), Arc::new(copy::copy_template(&spec.template, name)));
+            (spec.name, spec.template) = (name.clone(), Arc::new(restored_container::copy_template(&spec.template, name)));
             (spec.count, spec.vip, spec.offers, spec.follow, spec.placement.group) = Default::default();
         }
         spec

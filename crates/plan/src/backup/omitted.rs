@@ -1,6 +1,6 @@
 //! Names what a subject needs and its backup does not save.
 
-use super::{job, survey::Part};
+use super::{contents::Part, job};
 use api::{
     ClusterState, Name,
     backup::{PROOF_LABEL, Subject},
@@ -27,7 +27,7 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
         if !is_covered {
             continue;
         }
-        let servers = crate::volume::servers_of(state, owner);
+        let servers = crate::storage::volume::servers_of(state, owner);
         let is_saved = |volume: &str| {
             let has = |(server, part): (&Name, &Part)| {
                 part.contents.volumes.contains(volume) && (servers.contains(server) || state.volumes.contains_key(volume))

@@ -2,9 +2,9 @@
 
 use super::{
     SchedulingContext, Slot,
-    fit::{Reason, fit},
+    filter::{Reason, fit},
 };
-use crate::fleet::Unschedulable;
+use crate::schedule::fleet::Unschedulable;
 use api::{Bytes, Cpu, spec::PortRange};
 use std::collections::BTreeSet;
 

@@ -1,17 +1,18 @@
 //! The scheduler: filters that say why not, and the choice of the best server that is left.
 
+mod binpack;
 mod explain;
-mod fit;
-mod fullness;
+mod filter;
+pub mod fleet;
+mod free_share;
 pub(crate) mod platform;
 mod search;
-mod share;
 
 pub(crate) use explain::{ADD_SERVER, PlacementFailure, explain, summary};
-pub(crate) use fit::fit;
+pub(crate) use filter::fit;
 pub(crate) use search::Search;
 
-use crate::fleet::{ByServer, Fleet, Key, Resources, ServerSet, cpu_bucket};
+use crate::schedule::fleet::{ByServer, Fleet, Key, Resources, ServerSet, cpu_bucket};
 use api::{
     Name,
     spec::{PlacementRules, PublishedPort, Strategy},
@@ -27,7 +28,7 @@ pub(crate) struct Request<'r> {
     /// Names of the volumes it mounts.
     pub volumes: BTreeSet<&'r str>,
     /// Those of them that only some servers can mount.
-    pub affinities: Vec<crate::volume::VolumeAffinity<'r>>,
+    pub affinities: Vec<crate::storage::volume::VolumeAffinity<'r>>,
     /// The processors that its images need.
     pub platforms: Vec<platform::Requirement>,
     /// The job's rules; a lone container has the default ones.
@@ -121,11 +122,11 @@ impl SchedulingContext<'_, '_> {
     pub fn score(&self, server: usize, slot: &Slot) -> Score {
         let host = &self.fleet.hosts[server];
         match self.request.strategy() {
-            Strategy::Resource => (0, crate::fleet::share_key(host)),
-            Strategy::Spread => (u64::from(self.other_slots_on(server, slot)), crate::fleet::share_key(host)),
-            Strategy::Binpack if host.instances == 0 => (u64::MAX, crate::fleet::size_key(host)),
-            Strategy::Binpack if self.request.resources.memory > 0 => (0, crate::fleet::free_memory_key(host)),
-            Strategy::Binpack => (u64::from(cpu_bucket(host.cpu_free())), crate::fleet::free_memory_key(host)),
+            Strategy::Resource => (0, crate::schedule::fleet::share_key(host)),
+            Strategy::Spread => (u64::from(self.other_slots_on(server, slot)), crate::schedule::fleet::share_key(host)),
+            Strategy::Binpack if host.instances == 0 => (u64::MAX, crate::schedule::fleet::size_key(host)),
+            Strategy::Binpack if self.request.resources.memory > 0 => (0, crate::schedule::fleet::free_memory_key(host)),
+            Strategy::Binpack => (u64::from(cpu_bucket(host.cpu_free())), crate::schedule::fleet::free_memory_key(host)),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use api::{
     ClusterState, Error, Name, Result,
+    cluster::server::ServerSpec,
     image::{ImageRecord, Platform, normalise},
-    server::ServerSpec,
     spec::{ImageRef, PodTemplate},
 };
 

@@ -4,8 +4,8 @@
 //! search, and one that was taken only gets worse: the walk along an order never has to turn back, and all the walks of
 //! one search together pass every server about once, however many instances are placed.
 
-use super::{SchedulingContext, Score, Slot, fit, fullness::BinpackSearch, share::ShareSearch};
-use crate::fleet::Fleet;
+use super::{SchedulingContext, Score, Slot, binpack::BinpackSearch, fit, free_share::ShareSearch};
+use crate::schedule::fleet::Fleet;
 use api::spec::Strategy;
 
 /// The walk of one request.

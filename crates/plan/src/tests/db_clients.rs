@@ -1,10 +1,10 @@
 //! The named clients of databases.
 
 use super::{
-    instances::{put, run},
-    world::{World, world},
+    proxy_instances::{put, run},
+    simulation::{World, world},
 };
-use api::{assignment::ProjectedText, reach::PathCheckQuery};
+use api::{assignment::ProjectedText, network::connectivity::PathCheckQuery};
 use serde_json::json;
 use std::net::Ipv4Addr;
 

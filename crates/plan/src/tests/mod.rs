@@ -1,21 +1,13 @@
 //! Stories and laws, told to a world in one line each.
 
-mod completion;
-mod copies;
-mod data;
 mod db_clients;
-mod histories;
-mod instances;
-mod jobs;
-mod lone;
-mod mesh;
-mod networks;
-mod packing;
+mod derived_state;
+mod explanations;
+mod image_copies;
+mod network;
 mod platforms;
-mod rollouts;
-mod tables;
-mod watched;
-mod ways;
-mod withdrawal;
-mod words;
-mod world;
+mod proxy_instances;
+mod random_histories;
+mod scheduler_properties;
+mod simulation;
+mod workload;

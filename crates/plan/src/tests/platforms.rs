@@ -1,6 +1,6 @@
 //! Clusters with servers of several processor architectures.
 
-use super::world::{World, name, world};
+use super::simulation::{World, name, world};
 use crate::{check_platform, is_replicated, next_copy};
 use api::{
     Bytes,
@@ -141,7 +141,7 @@ fn a_volume_is_replicated_first_to_where_its_users_can_run() {
     let mut world = mixed_cluster();
     world.run("container db image=intel volume=data server=x1\nsettle");
     let volume = api::volume::Volume { name: "data".to_owned(), holder: Some(name("x1")), ..Default::default() };
-    assert_eq!(crate::volume::copy_servers(&world.state, &volume), [&name("x2"), &name("a2"), &name("a1")]);
+    assert_eq!(crate::storage::volume::copy_servers(&world.state, &volume), [&name("x2"), &name("a2"), &name("a1")]);
 }
 
 fn command() -> impl Strategy<Value = String> {

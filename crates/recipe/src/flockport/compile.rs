@@ -1,16 +1,20 @@
 //! A recipe's lines to the instructions of a Dockerfile.
 
 use super::{
-    Recipe, Service, label,
-    words::{self, Check},
+    Recipe, Service,
+    instructions::{self, Check},
+    label,
 };
 use crate::{
-    dockerfile::Dockerfile,
+    dockerfile::{
+        Dockerfile,
+        instruction::{CommandLine, Healthcheck, HealthcheckTiming, Instruction, Pair, Verb},
+        print,
+    },
     error::{Error, Problem},
-    instruction::{CommandLine, Healthcheck, HealthcheckTiming, Instruction, Pair, Verb},
+    lexer::{lines::Line, words::split},
     parse::{ParsedLine, RawInstruction, command, files, from, pairs, simple},
-    port, print,
-    text::{lines::Line, words::split},
+    value::port,
 };
 use api::{
     Bytes, Name,
@@ -76,12 +80,12 @@ impl Compiler {
             "START" => return compile_start(&text),
             word => {
                 match word {
-                    "CHECK" => self.check = Some((words::parse_check(&text)?, line.first)),
-                    "SERVICE" => self.add_service(words::parse_service(&text)?)?,
-                    "LIMIT" => words::parse_limit(&text, &mut self.limits)?,
-                    "NEEDS" => self.add_needs(words::parse_needs(&text)?),
-                    "TYPE" => self.kind = words::parse_type(&text)?,
-                    _ => return Err(words::unknown_instruction(&text.split.name)),
+                    "CHECK" => self.check = Some((instructions::parse_check(&text)?, line.first)),
+                    "SERVICE" => self.add_service(instructions::parse_service(&text)?)?,
+                    "LIMIT" => instructions::parse_limit(&text, &mut self.limits)?,
+                    "NEEDS" => self.add_needs(instructions::parse_needs(&text)?),
+                    "TYPE" => self.kind = instructions::parse_type(&text)?,
+                    _ => return Err(instructions::unknown_instruction(&text.split.name)),
                 }
                 return self.check_after_from(&name).map(|()| Vec::new());
             }

@@ -2,10 +2,11 @@
 
 use super::{RawInstruction, flags::FlagKind};
 use crate::{
+    dockerfile::instruction::{CommandLine, Network, RunInstruction, Verb},
     error::Problem,
-    instruction::{CommandLine, Network, RunInstruction, Verb},
-    mount, suggest,
-    text::words,
+    lexer::words,
+    parse::mount,
+    suggest,
 };
 
 /// A JSON list, or text for the shell.

@@ -5,17 +5,17 @@ use super::{
     flags::{FlagKind, Flags},
     simple,
 };
-use crate::expand::is_plain;
 use crate::{
+    dockerfile::instruction::{AddInstruction, CopyInstruction, Files, Verb},
     error::Problem,
-    instruction::{AddInstruction, CopyInstruction, Files, Verb},
-    mode::Mode,
-    mount::require_literal,
-    path,
-    text::{
+    expand::is_plain,
+    lexer::{
         heredoc::{self, Heredoc},
         words,
     },
+    parse::mount::require_literal,
+    paths::path,
+    value::mode::Mode,
 };
 
 pub fn parse_copy(text: &RawInstruction<'_>) -> Result<Verb, Problem> {

@@ -1,7 +1,7 @@
 //! `FROM [--platform=…] image [AS name]`.
 
 use super::{RawInstruction, flags::FlagKind};
-use crate::{error::Problem, text::words};
+use crate::{error::Problem, lexer::words};
 use serde::{Deserialize, Serialize};
 
 /// The beginning of a stage. Texts are as written.

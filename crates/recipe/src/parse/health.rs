@@ -6,11 +6,11 @@ use super::{
     flags::{FlagKind, Flags},
 };
 use crate::{
-    duration,
+    dockerfile::instruction::{CommandLine, Healthcheck, HealthcheckTiming, Verb},
     error::Problem,
-    instruction::{CommandLine, Healthcheck, HealthcheckTiming, Verb},
+    lexer::words,
     suggest,
-    text::words,
+    value::duration,
 };
 
 /// Shortest span that means anything to Docker.

@@ -2,9 +2,9 @@
 
 use super::RawInstruction;
 use crate::{
+    dockerfile::instruction::{Argument, Pair, Verb},
     error::Problem,
-    instruction::{Argument, Pair, Verb},
-    text::words,
+    lexer::words,
 };
 
 pub fn parse_env(text: &RawInstruction<'_>) -> Result<Verb, Problem> {

@@ -1,8 +1,13 @@
 //! Instructions that are one text or a list of texts.
 
 use super::{RawInstruction, parse_trigger};
-use crate::expand::is_plain;
-use crate::{error::Problem, instruction::Verb, port, signal, text::words};
+use crate::{
+    dockerfile::instruction::Verb,
+    error::Problem,
+    expand::is_plain,
+    lexer::words,
+    value::{port, signal},
+};
 
 /// A JSON list, or words between blanks.
 pub fn parse_list(rest: &str) -> Result<Vec<String>, Problem> {

@@ -2,16 +2,18 @@
 
 use super::{Base, Options, StageId, names::StageNames};
 use crate::{
-    dockerfile::Dockerfile,
+    dockerfile::{
+        Dockerfile,
+        instruction::{Argument, Instruction, Verb},
+        language::Kind,
+    },
     effect::Origin,
     error::{Error, Location, Problem},
     expand::{self, MAX_TOTAL_EXPANDED_BYTES},
-    instruction::{Argument, Instruction, Verb},
-    kind::Kind,
     parse::from::SCRATCH,
-    platform::Platform,
+    value::platform::Platform,
 };
-use api::suggest::nearest;
+use api::error::suggest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Arguments that need not be declared: they reach commands as variables, and are not part of what a step is.

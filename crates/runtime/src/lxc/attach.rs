@@ -3,11 +3,15 @@
 use super::{LXC_PATH, require_tool};
 use crate::{
     Error, Result,
+    container::oci_spec,
     engine::Engine,
-    exec::{self, Target},
-    exec_order::{Attach, EntryMethod},
+    exec::{
+        self, Target,
+        protocol::{Attach, EntryMethod},
+    },
     paths::PodPaths,
-    spec, sys, user,
+    security::user,
+    sys,
 };
 use api::{InstanceId, stream::ExecRequest};
 use driver::runtime::ExecHandle;
@@ -30,12 +34,12 @@ pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<
     let more = if request.privileged { &["--elevated-privileges=CAP"][..] } else { &[] };
     let own = ["-n", &name, "-P", LXC_PATH, "--keep-env", "-u", &uid, "-g", &gid];
     let own = own.iter().chain(more).chain(&["--"]);
-    let mut env = spec::merge_env(&container.env, &request.env);
+    let mut env = oci_spec::merge_env(&container.env, &request.env);
     env.push("container=lxc".to_owned());
     let attach = Attach {
         program: require_tool("lxc-attach")?,
         arguments: own.map(|word| (*word).to_owned()).chain(words).collect(),
-        env: spec::environment(&env, &user, &target.hostname, request.terminal.is_some()),
+        env: oci_spec::environment(&env, &user, &target.hostname, request.terminal.is_some()),
         first: target.pid,
         uid: user.uid,
         tuning: container.tuning.clone(),

@@ -1,7 +1,12 @@
 //! Renders a system container as a configuration for LXC (lxc.container.conf(5)). Pure.
 
-use super::{finer, fstab};
-use crate::{Error, Result, cgroup::CgroupLayout, idmap, limits, spec::DEFAULT_PATH};
+use super::{fstab, security_options};
+use crate::{
+    Error, Result,
+    cgroup::{CgroupLayout, limits},
+    container::oci_spec::DEFAULT_PATH,
+    security::idmap,
+};
 use driver::runtime::{ContainerRun, MountRun};
 use std::{fmt::Write as _, path::Path};
 
@@ -44,8 +49,8 @@ pub struct RenderInput<'a> {
 pub fn render(input: &RenderInput<'_>) -> Result<String> {
     limits::check(input.layout, &input.container.limits)?;
     let mut text = String::new();
-    let devices = finer::devices(&input.container.rights, input.layout);
-    let own: Vec<_> = limits(input).into_iter().chain(devices).chain(finer::tuning(&input.container.tuning)).collect();
+    let devices = security_options::devices(&input.container.rights, input.layout);
+    let own: Vec<_> = limits(input).into_iter().chain(devices).chain(security_options::tuning(&input.container.tuning)).collect();
     for (key, value) in lines(input, &own) {
         if value.contains(['\n', '\r', '\0']) {
             return Err(Error::text(format!("{key} cannot hold a line feed: {value:?}")));
@@ -105,11 +110,11 @@ fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
     let mut all = vec![("lxc.include", format!("{LXC_CONFIG_DIR}/common.conf"))];
     if input.container.user_namespace {
         all.push(("lxc.include", format!("{LXC_CONFIG_DIR}/userns.conf")));
-        all.push(("lxc.cap.drop", finer::DROPPED_BY_DEFAULT.to_owned()));
+        all.push(("lxc.cap.drop", security_options::DROPPED_BY_DEFAULT.to_owned()));
         all.extend(["u", "g"].map(|kind| ("lxc.idmap", format!("{kind} 0 {} {}", idmap::FIRST_HOST_ID, idmap::COUNT))));
         all.extend(input.userns.map(|path| ("lxc.namespace.share.user", path.display().to_string())));
     }
-    all.extend(finer::dropped_capabilities(&input.container.rights));
+    all.extend(security_options::dropped_capabilities(&input.container.rights));
     if nesting {
         all.push(("lxc.include", format!("{LXC_CONFIG_DIR}/nesting.conf")));
     }
@@ -133,8 +138,8 @@ fn mounts(input: &RenderInput<'_>) -> Vec<String> {
         let source = m.source.display().to_string();
         (m.target.as_str(), fstab::line(&source, &m.target, "none", &format!("bind,create={kind}{mode}")))
     });
-    let mut all: Vec<_> = finer::tmpfs(&input.container.tuning).chain(directories).collect();
-    all.sort_by_key(|(target, _)| base::root::relative(target).components().count());
+    let mut all: Vec<_> = security_options::tmpfs(&input.container.tuning).chain(directories).collect();
+    all.sort_by_key(|(target, _)| base::rooted_dir::relative(target).components().count());
     all.into_iter().map(|(_, entry)| entry).collect()
 }
 
@@ -179,7 +184,7 @@ mod tests {
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
             journal: Vec::new(),
-            system: api::system::SystemRules::default(),
+            system: api::spec::system::SystemRules::default(),
         }
     }
 
@@ -212,7 +217,7 @@ mod tests {
     #[test]
     fn an_unprivileged_one_with_nesting_and_keys_of_its_own() {
         let lxc = vec![("lxc.prlimit.nofile".to_owned(), "1024".to_owned())];
-        let system = api::system::SystemRules { nesting: true, lxc, ..Default::default() };
+        let system = api::spec::system::SystemRules { nesting: true, lxc, ..Default::default() };
         let mapped = ContainerRun { user_namespace: true, system, ..container() };
         let text = rendered(&mapped, &CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() }).unwrap();
         insta::assert_snapshot!("unprivileged", text.replace(std::env::consts::ARCH, "ARCH"));

@@ -4,8 +4,10 @@ use crate::{
     Error,
     error::StartFailure,
     paths::ContainerPaths,
-    process::{self, accepts_signal, status_field},
-    sys,
+    sys::{
+        self,
+        procfs::{self, accepts_signal, status_field},
+    },
 };
 use driver::runtime::MountRun;
 use nix::{
@@ -68,7 +70,7 @@ pub fn wait_for_init(paths: &ContainerPaths, monitor: i32) -> Result<i32, StartF
 /// the keeper that is number one in a numbering of its own.
 pub fn find_init(monitor: i32) -> Option<i32> {
     let first = |child: &i32| status_field(*child, "NSpid:").unwrap_or_default().split_whitespace().last() == Some("1");
-    process::nested_children(monitor).into_iter().find(first)
+    procfs::nested_children(monitor).into_iter().find(first)
 }
 
 /// Before it becomes the container's program, its child is the keeper's own program.

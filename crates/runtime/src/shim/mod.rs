@@ -4,22 +4,22 @@
 //! containers and says on standard output, in one line, whether they run. Then it waits: for output, for ends, for
 //! requests on the pod's socket. `<program> shim exec` is [`crate::exec_helper`].
 
-mod attend;
 mod client;
+mod container_stdin;
 pub(crate) mod control;
-mod input;
+mod event_loop;
 mod journal;
 mod log;
 mod start;
-mod turns;
+mod start_order;
 
 use crate::{
     Error, Result,
     error::StartFailure,
-    fence::Fence,
+    fencing::Fence,
     paths::{SOCKET, socket_in},
-    program,
     record::{ExitRecord, ShimTask, Started, read_json},
+    security::protected_binary,
     sys,
 };
 use api::Timestamp;
@@ -48,7 +48,7 @@ pub fn exit_code(args: &[OsString]) -> u8 {
     // Here, and not by whoever starts us: for that, the standard library would copy the whole agent before it becomes a shim.
     let _ = nix::unistd::chdir("/");
     match args {
-        [first, ..] if first == "exec" => crate::exec_helper::run(),
+        [first, ..] if first == "exec" => crate::exec::helper::run(),
         [directory] => run(Path::new(directory)),
         _ => {
             eprintln!("usage: roost shim <run directory of a pod> (started by the agent, not by hand)");
@@ -58,7 +58,7 @@ pub fn exit_code(args: &[OsString]) -> u8 {
 }
 
 fn run(directory: &Path) -> u8 {
-    if let Err(error) = program::set_own_mount_noexec() {
+    if let Err(error) = protected_binary::set_own_mount_noexec() {
         return report_failure(&error.into());
     }
     let task = match read_json::<ShimTask>(&directory.join("shim.json")) {
@@ -88,7 +88,7 @@ fn run_pod(task: &ShimTask) -> Result<()> {
     let _ = ExitRecord::reserve_space(&exit);
     match start::start_pod(task, listener.as_fd()) {
         Ok(pod) => {
-            let mut event_loop = attend::EventLoop::new(task, pod, listener, signals);
+            let mut event_loop = event_loop::EventLoop::new(task, pod, listener, signals);
             event_loop.fence = fence;
             report_start(&Started::Running(event_loop.run_until_ready()?));
             close_stdio()?;
@@ -154,7 +154,7 @@ fn listen(task: &ShimTask) -> Result<UnixListener> {
 
 /// Standard streams lead nowhere from now on: whoever waits for their end goes on.
 fn close_stdio() -> Result<()> {
-    let null = crate::create::open_null()?;
+    let null = crate::container::create::open_null()?;
     let set = nix::unistd::dup2_stdin(&null).and_then(|()| nix::unistd::dup2_stdout(&null));
     set.and_then(|()| nix::unistd::dup2_stderr(&null)).map_err(|e| Error::call("let go of the standard streams", e))
 }

@@ -1,17 +1,15 @@
 //! Starting the containers of a pod, one after the other, and taking all back when one cannot be started.
 
-use super::{input::Input, log::Log, now, turns};
+use super::{container_stdin::Input, log::Log, now, start_order};
 use crate::{
     Error, Result,
-    cgroup::CgroupLayout,
-    create::{ContainerSetup, Streams, open_null},
-    disks,
+    cgroup::{CgroupLayout, block_io},
+    container::create::{ContainerSetup, Streams, open_null},
     error::StartFailure,
-    fds, lxc,
+    lxc,
     paths::create_private_dir,
-    process,
     record::{Running, RunningContainer, ShimTask},
-    sys,
+    sys::{self, fd_passing, procfs},
 };
 use api::{
     Name, Timestamp,
@@ -97,7 +95,7 @@ impl Container {
     /// Sends its program a signal, which does to it what it would do to any program, although it is the first of a container.
     pub fn send_signal(&mut self, signal: i32) {
         let Some(main) = self.main().filter(|_| self.exit_code.is_none()) else { return };
-        let spared = self.kind == ContainerKind::App && process::is_immune_as_init(main, signal);
+        let spared = self.kind == ContainerKind::App && procfs::is_immune_as_init(main, signal);
         if spared || signal == libc::SIGKILL {
             self.fatal_signal = Some(signal);
         }
@@ -143,7 +141,7 @@ impl Pod {
 
     /// What a container still waits for.
     pub fn unmet_dependency(&self, task: &ShimTask, one: &ContainerRun) -> Option<StartDependency> {
-        turns::unmet_dependency(&task.pod.containers, one, |after| {
+        start_order::unmet_dependency(&task.pod.containers, one, |after| {
             self.find(&after.name).is_some_and(|other| match after.is {
                 Condition::Started => true,
                 Condition::Healthy => other.healthy,
@@ -212,7 +210,7 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
     let (child, main) = fork_and_create(setup, streams, listener)?;
     if container.kind == ContainerKind::System {
         // LXC makes its cgroups itself, and fails where a disk is not there without saying so.
-        disks::apply(&CgroupLayout::detect()?, &setup.cgroup(), &container.limits.disks)?;
+        block_io::apply(&CgroupLayout::detect()?, &setup.cgroup(), &container.limits.disks)?;
     }
     let terminal = ends.terminal_socket.is_some();
     let (outputs, input, console, ready) = match ends.terminal_socket {
@@ -279,7 +277,7 @@ fn receive_terminal(socket: &UnixStream) -> Result<(OwnedFd, Option<OwnedFd>, Op
     if !sys::wait_readable(socket.as_fd(), CREATE_TIMEOUT_MS)? {
         return Err(Error::text("the container's terminal did not come in time"));
     }
-    let mut all = fds::receive(socket.as_fd(), &mut [0; 8])?.1.into_iter();
+    let mut all = fd_passing::receive(socket.as_fd(), &mut [0; 8])?.1.into_iter();
     let ours = all.next().ok_or_else(|| Error::text("the container's terminal did not come"))?;
     Ok((ours, all.next(), all.next()))
 }
@@ -296,7 +294,7 @@ fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: Borro
             tie_to_shim(shim, listener);
             let made = match setup.container().kind {
                 ContainerKind::App => setup.create_app(streams).map_or_else(CreateResult::Refused, CreateResult::Process),
-                ContainerKind::System => CreateResult::Refused(lxc::keeper::exec_lxc_start(setup, &streams)),
+                ContainerKind::System => CreateResult::Refused(lxc::launcher::exec_lxc_start(setup, &streams)),
             };
             let text = serde_json::to_vec(&made).unwrap_or_default();
             let _ = std::fs::File::from(result_writer).write_all(&text);

@@ -1,6 +1,6 @@
 //! Consoles: what programs say comes out as it is, what is typed goes in, and nobody has to wait for a slow one.
 
-use crate::bed::{NO_GRACE, TestBed, WAIT_TIMEOUT, until};
+use crate::test_bed::{NO_GRACE, TestBed, WAIT_TIMEOUT, until};
 use api::{
     InstanceId,
     stream::{FrameKind, LogLine},
@@ -228,7 +228,7 @@ fn waiting_for_a_client_ends_on_timeout_or_stop() {
     bed.rt().ensure(&stopped).unwrap();
     // The stop is to end only the wait for a reader. It would kill a program that has not had its turn yet.
     let runs = |pid| std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
-    crate::bed::until("the program has ended", || !bed.status(stopped.id).pid.is_some_and(runs));
+    crate::test_bed::until("the program has ended", || !bed.status(stopped.id).pid.is_some_and(runs));
     let begin = Instant::now();
     bed.rt().stop(stopped.id, NO_GRACE).unwrap();
     assert!(begin.elapsed() < Duration::from_secs(5));

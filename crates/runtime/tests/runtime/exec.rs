@@ -1,6 +1,6 @@
 //! Commands in containers that run.
 
-use crate::bed::{TestBed, request, until};
+use crate::test_bed::{TestBed, request, until};
 use api::stream::ExecRequest;
 use std::io::{Read as _, Write as _};
 
@@ -119,7 +119,7 @@ pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
         }
         until("the service is gone", || sleepers(mark).is_empty());
     }
-    bed.rt().stop(id, crate::bed::NO_GRACE).unwrap();
+    bed.rt().stop(id, crate::test_bed::NO_GRACE).unwrap();
     bed.rt().remove(id).unwrap();
     until("the shim is gone", || bed.shims().is_empty());
     assert_eq!(bed.leftovers(), Vec::<String>::new());
@@ -161,7 +161,7 @@ fn orphans_of_commands_are_reaped() {
     // What lives on is the container's, and does not hold up its end.
     bed.exec(pod.id, &["sh", "-c", &format!("(sleep {mark} >/dev/null 2>&1 &)")]);
     let begin = std::time::Instant::now();
-    bed.rt().stop(pod.id, crate::bed::NO_GRACE).unwrap();
+    bed.rt().stop(pod.id, crate::test_bed::NO_GRACE).unwrap();
     assert!(begin.elapsed().as_secs() < 10 && sleepers(mark).is_empty());
 }
 

@@ -1,6 +1,6 @@
 //! Memory, processes, processor: asked for, and held.
 
-use crate::bed::TestBed;
+use crate::test_bed::TestBed;
 use api::{
     Bytes, Cpu,
     spec::{Limits, Swap},
@@ -32,7 +32,7 @@ pub fn processes_are_limited_and_a_command_counts(bed: &mut TestBed) {
         ..held
     };
     bed.rt().ensure(&pod).unwrap();
-    crate::bed::until("forking was refused", || bed.log(pod.id, "main").iter().any(|l| l.contains("fork")));
+    crate::test_bed::until("forking was refused", || bed.log(pod.id, "main").iter().any(|l| l.contains("fork")));
     assert!(!bed.log(pod.id, "main").contains(&"never".to_owned()));
     bed.rt().ensure(&held).unwrap();
     bed.until_logged(held.id, "ready");
@@ -91,7 +91,7 @@ pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut TestBed) {
     limit(Limits::default());
     assert_eq!(take("100M"), "0", "no limit");
     assert_eq!(bed.status(pod.id).pid, pid, "nothing was restarted");
-    bed.rt().stop(pod.id, crate::bed::NO_GRACE).unwrap();
+    bed.rt().stop(pod.id, crate::test_bed::NO_GRACE).unwrap();
     assert!(bed.rt().set_limits(pod.id, &[(name, Limits::default())]).unwrap_err().message.contains("does not run"));
 }
 

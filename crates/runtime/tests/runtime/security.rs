@@ -1,6 +1,6 @@
 //! What a container cannot do. Each as root inside.
 
-use crate::bed::TestBed;
+use crate::test_bed::TestBed;
 
 /// Runs a script; its lines.
 fn run_in_container(script: &str) -> Vec<String> {
@@ -98,7 +98,7 @@ pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
     assert!(!String::from_utf8(out.stdout).unwrap().contains(DENIED), "it is refused to everybody");
     let pod = with_perl(bed, SCRIPT);
     bed.rt().ensure(&pod).unwrap();
-    crate::bed::until("it has tried them", || bed.log(pod.id, "main").len() >= 3);
+    crate::test_bed::until("it has tried them", || bed.log(pod.id, "main").len() >= 3);
     assert_eq!(bed.log(pod.id, "main"), ["made", DENIED, DENIED]);
     let (_, text) = bed.exec(pod.id, &["/usr/bin/perl", "-e", SCRIPT.trim_end_matches(" sleep 600")]);
     assert_eq!(text.lines().collect::<Vec<_>>(), ["made", DENIED, DENIED], "a command beside");
@@ -201,7 +201,7 @@ fn write_to_our_own_binary() {
     bed.rt().ensure(&pod).unwrap();
     let held = std::fs::File::open(format!("/proc/{}/exe", bed.shims()[0])).unwrap();
     bed.rt().remove(pod.id).unwrap();
-    crate::bed::until("the shim is gone", || bed.shims().is_empty());
+    crate::test_bed::until("the shim is gone", || bed.shims().is_empty());
     let again = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&held));
     let error = std::fs::OpenOptions::new().write(true).open(again).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ReadOnlyFilesystem);

@@ -1,9 +1,9 @@
 //! What Docker's finer flags mean, each seen from inside.
 
-use crate::bed::{TestBed, until};
+use crate::test_bed::{TestBed, until};
 use api::{
     Bytes,
-    quantity::Span,
+    primitives::quantity::Span,
     spec::{ContainerKind, Tuning, Ulimit},
 };
 

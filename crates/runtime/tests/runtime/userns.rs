@@ -1,6 +1,6 @@
 //! Root inside is an unprivileged user outside.
 
-use crate::bed::{TestBed, request};
+use crate::test_bed::{TestBed, request};
 use driver::runtime::MountRun;
 use std::os::unix::fs::MetadataExt as _;
 
@@ -33,6 +33,6 @@ pub fn root_is_unprivileged_on_the_host_and_file_owners_are_mapped(bed: &mut Tes
     let (code, text) = bed.exec(pod.id, &["ip", "link", "set", "lo", "up"]);
     assert!(code != 0 && text.contains("Operation not permitted"), "the network is not its own to change: {text}");
     bed.rt().remove(pod.id).unwrap();
-    crate::bed::until("the shim is gone", || bed.shims().is_empty());
+    crate::test_bed::until("the shim is gone", || bed.shims().is_empty());
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }

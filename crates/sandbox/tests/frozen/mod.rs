@@ -2,7 +2,7 @@
 //!
 //! On cgroups v1 a frozen process does not die, and the server's first process waits for it. On v2 it dies, so nothing is tried there.
 
-use crate::bed::{TestBed, eventually, stdout_of};
+use crate::test_bed::{TestBed, eventually, stdout_of};
 use sandbox::{Sandbox, SandboxError};
 use std::{
     fs,

@@ -1,15 +1,14 @@
 //! Whether this server can do what a new share or part needs. Runs in a worker, since the path may be on a mount that hangs.
 
 use super::{
-    child::{is_installed, run},
     context::{create_private_dir, entries},
-    mounts, part,
+    mount_table, part,
+    subprocess::{is_installed, run},
 };
 use api::{
     Bytes, Error,
-    noun::share::{Export, validate_path},
-    shared::Check,
-    volume::Driver,
+    resource::share::{Export, validate_path},
+    volume::{Driver, shared_storage::Check},
 };
 use nix::{
     errno::Errno,
@@ -105,7 +104,7 @@ fn check_disk(path: &Path, driver: Driver) -> io::Result<String> {
     if real != existing {
         return refuse(Error::usage(format!("{} goes through a symbolic link: use {}", existing.display(), real.display())));
     }
-    let above = mounts::all()?.into_iter().filter(|(point, _)| path.starts_with(point));
+    let above = mount_table::all()?.into_iter().filter(|(point, _)| path.starts_with(point));
     let (point, kind) = above.max_by_key(|(point, _)| point.as_os_str().len()).unwrap_or_default();
     let room = statvfs(existing)?;
     let free = Bytes(room.blocks_available() * room.fragment_size());

@@ -2,7 +2,7 @@
 
 use api::{
     Name,
-    shared::{AssignedSource, MOUNTS_DIR},
+    volume::shared_storage::{AssignedSource, MOUNTS_DIR},
 };
 use std::{
     fs, io,

@@ -1,19 +1,19 @@
 //! MooseFS: a chunk server on every part, the master on one of them, and a metalogger on each of the others.
 
 use super::{
-    child::{is_installed, run},
     context::{CONNECT_TIMEOUT, Context, TOOLS_ADDRESS, create_private_dir, entries, write_if_changed},
     daemon::Daemon,
     mount::MountMethod,
     part,
+    subprocess::{is_installed, run},
 };
 use api::{
     Bytes, Name,
-    noun::{
+    resource::{
         Pool,
         pool::{Master, Part},
     },
-    shared::PartReport,
+    volume::shared_storage::PartReport,
 };
 use std::{
     fs::{self, File},

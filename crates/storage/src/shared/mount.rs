@@ -1,13 +1,13 @@
 //! Keeps a source mounted, and finds out whether it answers.
 
 use super::{
-    child::timeout_error,
     context::{Context, Layout, create_private_dir, entries, remove, write_if_changed},
     daemon::Daemon,
-    mounts::{self, is_mounted},
+    mount_table::{self, is_mounted},
+    subprocess::timeout_error,
     worker::{self, Operation},
 };
-use api::{Name, shared::MountState};
+use api::{Name, volume::shared_storage::MountState};
 use driver::volume::VOLUMES_DIR;
 use nix::time::{ClockId, clock_gettime};
 use std::{
@@ -54,7 +54,7 @@ pub fn is_responsive(layout: &Layout, name: &Name) -> bool {
 /// Unmounts a source and its volumes.
 pub fn release(layout: &Layout, name: &Name, force: bool) -> io::Result<()> {
     let (client, root, home) = (daemon(layout, name), layout.mount_point(name), layout.source_dir(name));
-    for (at, _) in mounts::all()?.into_iter().rev().filter(|(point, _)| *point == root || point.starts_with(&home)) {
+    for (at, _) in mount_table::all()?.into_iter().rev().filter(|(point, _)| *point == root || point.starts_with(&home)) {
         worker::call::<()>(&Operation::Unmount { at, force })?;
     }
     client.kill()?;
@@ -104,7 +104,7 @@ impl MountMonitor {
             }
             MountMethod::Kernel { .. } if was_mounted => Ok(()),
             MountMethod::Kernel { from, options } => {
-                self.run_worker(&Operation::Mount { from, options, at }, super::child::DEFAULT_TIMEOUT)
+                self.run_worker(&Operation::Mount { from, options, at }, super::subprocess::DEFAULT_TIMEOUT)
             }
         }
     }

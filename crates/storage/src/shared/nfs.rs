@@ -2,17 +2,17 @@
 
 use super::{
     check::is_kernel_nfs_running,
-    child::run,
     context::{Context, Layout, create_private_dir, entries, joined, remove, write_if_changed},
     daemon::Daemon,
     mount::MountMethod,
-    mounts::is_mounted,
+    mount_table::is_mounted,
     part,
+    subprocess::run,
 };
 use api::{
     Name,
-    noun::{Share, share::GANESHA_PORT},
-    shared::{PartReport, Source},
+    resource::{Share, share::GANESHA_PORT},
+    volume::shared_storage::{PartReport, Source},
 };
 use std::{
     io,

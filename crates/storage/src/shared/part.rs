@@ -1,14 +1,14 @@
 //! The directory of a pool's part. It is formatted once, after the manager has claimed it. If its disk is missing later, the part stays down.
 
 use super::{
-    child::error_message,
     context::Context,
     daemon::{self, Daemon},
+    subprocess::error_message,
 };
 use api::{
     Name,
-    noun::{Pool, pool::Part},
-    shared::PartReport,
+    resource::{Pool, pool::Part},
+    volume::shared_storage::PartReport,
 };
 use std::{
     fs::{self, File},

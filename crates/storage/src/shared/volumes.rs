@@ -4,9 +4,8 @@
 //! an empty directory on the server's own disk.
 
 use super::{
-    child,
     context::{Layout, entries, remove},
-    moosefs, mount,
+    moosefs, mount, subprocess,
     worker::{self, Operation, VOLUMES},
 };
 use api::{Error, Name, volume::Driver};
@@ -56,7 +55,7 @@ impl SharedVolumes {
     fn with_source(&self, site: &VolumeLocation, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
         let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
         let word = if self.driver == Driver::Nfs { "share" } else { "pool" };
-        work(source, self.layout.mount_point(source)).map_err(child::to_api_error).map_err(|error| {
+        work(source, self.layout.mount_point(source)).map_err(subprocess::to_api_error).map_err(|error| {
             let message = format!("volume {} in {word} {source}: {}", site.name, error.message);
             io::Error::other(Error { message, ..error }.hint(format!("see: roost why {source}")))
         })
@@ -92,7 +91,7 @@ impl Volumes for SharedVolumes {
 
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
         self.with_source(site, |source, root| {
-            mount::is_responsive(&self.layout, source).then_some(()).ok_or_else(child::timeout_error)?;
+            mount::is_responsive(&self.layout, source).then_some(()).ok_or_else(subprocess::timeout_error)?;
             worker::call_with_timeout(&Operation::Destroy { root, volume: site.name.clone() }, DESTROY_TIMEOUT, ())
         })
     }

@@ -2,11 +2,14 @@
 
 use super::{
     check::check,
-    child::{self, DEFAULT_TIMEOUT},
     context::{create_private_dir, remove},
-    mounts,
+    mount_table,
+    subprocess::{self, DEFAULT_TIMEOUT},
 };
-use api::{Bytes, Error, noun::health::Space, shared::Check, volume::Storage};
+use api::{
+    Bytes, Error,
+    volume::{Storage, shared_health::Space, shared_storage::Check},
+};
 use nix::{
     errno::Errno,
     fcntl::{OFlag, open},
@@ -87,14 +90,14 @@ pub fn call_with_timeout<T: DeserializeOwned>(
     timeout: Duration,
     token: impl Send + 'static,
 ) -> io::Result<T> {
-    let answer = child::run_with_timeout(&mut command(operation)?, timeout, token)?;
+    let answer = subprocess::run_with_timeout(&mut command(operation)?, timeout, token)?;
     serde_json::from_str::<Result<T, Error>>(&answer)?.map_err(io::Error::other)
 }
 
 /// Carries out the order in the process's last argument, and prints the outcome. Returns the exit code.
 pub fn main() -> u8 {
     let operation = serde_json::from_str(&std::env::args().next_back().unwrap_or_default());
-    let outcome = operation.map_err(io::Error::from).and_then(execute).map_err(child::to_api_error);
+    let outcome = operation.map_err(io::Error::from).and_then(execute).map_err(subprocess::to_api_error);
     u8::from(
         serde_json::to_writer(io::stdout(), &outcome)
             .and_then(|()| io::Write::flush(&mut io::stdout()).map_err(serde_json::Error::io))
@@ -163,7 +166,7 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
 
 fn unmount(at: &Path, force: bool) -> io::Result<()> {
     let flags = MntFlags::MNT_DETACH | if force { MntFlags::MNT_FORCE } else { MntFlags::empty() };
-    mounts::all()?.iter().filter(|(point, _)| point == at).try_for_each(|_| umount2(at, flags))?;
+    mount_table::all()?.iter().filter(|(point, _)| point == at).try_for_each(|_| umount2(at, flags))?;
     remove(at)
 }
 
@@ -175,7 +178,7 @@ fn enter(directory: &str) -> io::Result<()> {
 /// An empty mount point must never pass for the source.
 fn enter_source(root: &Path) -> io::Result<()> {
     let absent = || io::Error::other(Error::not_placed("it is not mounted"));
-    mounts::is_mounted(root)?.then_some(()).ok_or_else(absent)?;
+    mount_table::is_mounted(root)?.then_some(()).ok_or_else(absent)?;
     std::env::set_current_dir(root)
 }
 

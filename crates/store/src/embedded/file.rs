@@ -1,6 +1,6 @@
 //! The file: how it is made, what is in it, how it is read.
 
-use super::{FILE_FORMAT, room::PreallocatedFile};
+use super::{FILE_FORMAT, preallocation::PreallocatedFile};
 use crate::{Entry, Result, Revision, StoreError};
 use bytes::Bytes;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};

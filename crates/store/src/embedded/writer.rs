@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     Entry, Result, Revision, StoreError,
+    change_log::{Change, ChangeLog},
     commit::Prepared,
-    log::{Change, ChangeLog},
 };
 use redb::{Database, ReadableTable, Table};
 use std::{

@@ -1,12 +1,12 @@
 //! A manager as a context knows it: several addresses, a pinned authority, and a bearer token.
 
-use crate::{
+use crate::connection::{
     io::{CONNECT_TIMEOUT, Connection, connect_tls},
     tls::Remote,
 };
 use api::{
     Error, Result,
-    access::{ApiAddress, Link},
+    cluster::access::{ApiAddress, Link},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::HeaderValue;

@@ -1,14 +1,13 @@
 //! Connections to one server: a few are kept for small requests.
 
 use super::{
-    call::{Call, Endpoint},
+    endpoint::{Call, Endpoint},
     outage,
 };
-use crate::io::{Connection, connect_tls, connect_unix, handshake};
+use crate::connection::io::{Connection, connect_tls, connect_unix, handshake};
 use api::{Error, Result};
 use axum::body::Body;
-use base::sync::IgnorePoison as _;
-use base::{env, supervise::Scope};
+use base::{env, supervise::Scope, sync::IgnorePoison as _};
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};

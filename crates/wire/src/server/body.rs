@@ -2,7 +2,7 @@
 
 use api::{
     Error, Result,
-    registry::{OciError, OciErrorBody},
+    image::registry::{OciError, OciErrorBody},
     spec::limits::REQUEST_BODY,
 };
 use axum::{
@@ -109,7 +109,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     if bytes.is_empty() {
         return serde_json::from_str("null").map_err(|_| Error::usage("the request has no body: it needs one in JSON"));
     }
-    api::text::json(bytes, "the request's body")
+    api::primitives::text::json(bytes, "the request's body")
 }
 
 /// What a channel brings, until nobody sends any more.

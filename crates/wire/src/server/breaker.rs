@@ -1,6 +1,6 @@
 //! Cuts a connection when the credentials of its request end, whatever flows on it by then: lines, an upload, an upgraded stream.
 
-use crate::io::Connection;
+use crate::connection::io::Connection;
 use base::sync::IgnorePoison as _;
 use std::{
     io,

@@ -1,8 +1,8 @@
 //! The certificate that a server shows. curl and Prometheus compare it with the host in their URL, so a manager's follows its host names.
 
 use crate::{
+    connection::tls,
     identity::{Authority, Identity},
-    tls,
 };
 use api::Result;
 use base::sync::IgnorePoison as _;

@@ -3,9 +3,11 @@
 use super::{accept, bind_unix};
 use crate::{
     client::outage,
+    connection::{
+        io::{connect_tls, copy_duplex, linger},
+        tls::Remote,
+    },
     identity::Identity,
-    io::{connect_tls, copy_duplex, linger},
-    tls::Remote,
 };
 use api::{Error, Result};
 use base::supervise::Scope;

@@ -1,7 +1,7 @@
 //! The server's side of `roost-stream/1`.
 
 use super::{ApiError, ConnectionPermit};
-use crate::io::Upgraded;
+use crate::connection::io::Upgraded;
 use api::{Error, Result, stream::PROTOCOL};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::BoxFuture;

@@ -16,8 +16,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wire::{
     client::Client,
     identity::{Authority, Identity, Principal, Subject},
+    join_token::JoinToken,
     server::{self, ApiError, Body},
-    token::JoinToken,
 };
 
 pub const DAY: Duration = Duration::from_secs(86_400);

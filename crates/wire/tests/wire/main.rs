@@ -7,4 +7,4 @@ mod identity;
 mod limits;
 mod streams;
 mod tunnel;
-mod unix;
+mod unix_socket;

@@ -1,18 +1,16 @@
 //! The arguments of `roost backup` and `roost restore`.
 
 use crate::{
-    command::{
-        login::prompt,
-        noun::{DeleteArgs, ShowArgs},
-    },
-    flags::DryRunArgs,
+    command::login::prompt,
     output::{self, Format, ListArgs},
+    parser::flags::DryRunArgs,
+    resource::{DeleteArgs, ShowArgs},
     terminal,
 };
 use api::{
     Error, Name, Result, Span,
     backup::{Location, Recovery, Subject, session::Access},
-    noun::{Backup, Secret},
+    resource::{Backup, Secret},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};

@@ -1,9 +1,6 @@
 //! The tables of backups and restore points.
 
-use crate::{
-    output::{self, Column, ListArgs, column, or_dash, wide},
-    say,
-};
+use crate::output::{self, Column, ListArgs, column, message, or_dash, wide};
 use api::{
     Error, Name, Result, Span, Timestamp,
     backup::{BackupView, Point, STATUS},
@@ -77,7 +74,7 @@ pub async fn list_backups(client: &Client, args: &ListArgs) -> Result<u8> {
         if !args.watch {
             all.iter().for_each(print_warnings);
             let failures: Vec<_> = all.iter().filter_map(failure).collect();
-            failures.iter().for_each(say::error);
+            failures.iter().for_each(message::error);
             return Ok(u8::from(!failures.is_empty()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -87,7 +84,7 @@ pub async fn list_backups(client: &Client, args: &ListArgs) -> Result<u8> {
 fn print_warnings(BackupView { name, status, .. }: &BackupView) {
     let omitted = status.run.iter().flat_map(|run| run.warnings.iter().cloned());
     for warning in omitted.chain(status.held.iter().map(|hold| hold.warning(name))) {
-        say::note(&format!("warning: backup {name}: {warning}"));
+        message::note(&format!("warning: backup {name}: {warning}"));
     }
 }
 

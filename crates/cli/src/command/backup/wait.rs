@@ -1,6 +1,6 @@
 //! Follows the work of a backup.
 
-use crate::{interrupt::Interrupt, say};
+use crate::{output::message, terminal::interrupt::Interrupt};
 use api::{
     Error, Kind, Name, Result,
     backup::{BackupView, Outcome, STATUS, Status},
@@ -31,9 +31,9 @@ pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_s
     // A run and its proof have the same warnings.
     let mut shown = BTreeSet::new();
     for Outcome { summary, error, took, warnings, .. } in news {
-        summary.iter().for_each(|summary| say::done(&format!("{summary}   {took}")));
+        summary.iter().for_each(|summary| message::done(&format!("{summary}   {took}")));
         for warning in warnings.into_iter().filter(|warning| shown.insert(warning.clone())) {
-            say::note(&format!("warning: {warning}"));
+            message::note(&format!("warning: {warning}"));
         }
         error.map_or(Ok(()), Err)?;
     }
@@ -53,7 +53,7 @@ async fn poll_until_finished(client: &Client, name: &Name, before: &Status, is_s
             None if !is_scheduled || !news.is_empty() => return Ok(news),
             Some(_) if is_due && (is_over || has_failed) => return Ok(news),
             Some(activity) if activity != said && when.elapsed() > MIN_PROGRESS_INTERVAL => {
-                say::note(&activity);
+                message::note(&activity);
                 (said, when) = (activity, base::env::instant());
             }
             _ => {}

@@ -1,6 +1,6 @@
 //! The folder of a build as an archive, without what `.dockerignore` lists.
 
-use api::build::CONTEXT;
+use api::image::build::CONTEXT;
 use recipe::Ignore;
 use std::{
     fs::File,

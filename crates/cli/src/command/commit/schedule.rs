@@ -1,9 +1,9 @@
 //! Scheduled snapshots of a container.
 
-use super::super::{Route, apply_change};
 use crate::{
-    flags::DryRunArgs,
+    client::change::{Route, apply_change},
     output::{self, Format},
+    parser::flags::DryRunArgs,
 };
 use api::{
     Result, Span,

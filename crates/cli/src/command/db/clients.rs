@@ -2,14 +2,15 @@
 
 use super::db_ref;
 use crate::{
-    command::{chain, managed, noun},
-    flags::DryRunArgs,
-    say,
+    managed_service,
+    output::{message, request_chain},
+    parser::flags::DryRunArgs,
+    resource,
 };
 use api::{
     Error, Name, Result,
-    chain::Part,
-    noun::{Db, DbClient, Kind},
+    network::request_chain::Part,
+    resource::{Db, DbClient, Kind},
 };
 use clap::Args;
 use ipnet::Ipv4Net;
@@ -132,25 +133,25 @@ impl AllowArgs {
 
 /// `roost db allow`.
 pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
-    let (_, before): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
-    let code = managed::edit(client, db_ref(&args.name), |spec| args.apply(spec), &args.change).await?;
+    let (_, before): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
+    let code = managed_service::edit(client, db_ref(&args.name), |spec| args.apply(spec), &args.change).await?;
     if args.change.dry_run {
         return Ok(code);
     }
-    let (_, after): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
+    let (_, after): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
     let ranges = before.allow.iter().filter(|old| !after.allow.iter().any(|new| new.contains(*old))).map(ToString::to_string);
     let clients = before.clients.iter().filter(|old| !after.clients.contains(old)).map(ToString::to_string);
     for gone in ranges.chain(clients).filter(|_| !args.remove) {
-        say::note(&format!("the new list replaces the old one, which had {gone}"));
+        message::note(&format!("the new list replaces the old one, which had {gone}"));
     }
     list_allowed(client, &args.name).await.map(|()| code)
 }
 
 async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
-    let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
+    let chain = request_chain::find(client, name.as_str()).await?.unwrap_or_default();
     for link in chain.links_of_kind(Part::Firewall) {
         let separator = if link.name == "others" { "" } else { ":" };
-        say::note(&format!("  {}{separator} {}", link.name, link.detail));
+        message::note(&format!("  {}{separator} {}", link.name, link.detail));
     }
     Ok(())
 }
@@ -158,6 +159,6 @@ async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
 /// Says which containers can connect to a new instance, and how to allow more.
 pub async fn print_allowed_clients(client: &Client, name: &Name) -> Result<()> {
     list_allowed(client, name).await?;
-    say::note(&format!("  to allow a job, a network or the cluster: roost db allow {name} --add job:<name>"));
+    message::note(&format!("  to allow a job, a network or the cluster: roost db allow {name} --add job:<name>"));
     Ok(())
 }

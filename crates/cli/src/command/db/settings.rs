@@ -2,15 +2,16 @@
 
 use super::db_ref;
 use crate::{
-    command::{https::HttpsArgs, managed, noun, stream},
-    flags::DryRunArgs,
-    output::{self, Column, ListArgs, column},
-    say,
+    command::{certificates::HttpsArgs, exec_attach},
+    managed_service,
+    output::{self, Column, ListArgs, column, message},
+    parser::flags::DryRunArgs,
+    resource,
 };
 use api::{
     Bytes, Cpu, Error, Name, Result,
-    chain::control_command,
-    noun::{
+    network::request_chain::control_command,
+    resource::{
         Db, Kind, Tls,
         db::{
             Settings, TlsMode,
@@ -21,7 +22,7 @@ use api::{
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use tokio::io;
-use wire::{client::Client, exec};
+use wire::{client::Client, framing::exec};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -195,7 +196,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 }
 
 async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
-    Ok(noun::get(client, Kind::Db, name).await?.1)
+    Ok(resource::get(client, Kind::Db, name).await?.1)
 }
 
 fn print_authority(name: &Name, Db { tls, .. }: &Db) -> Result<()> {
@@ -231,7 +232,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         }
         Ok(())
     };
-    let code = noun::edit(client, db_ref(name), edit, &args.change).await?;
+    let code = resource::edit(client, db_ref(name), edit, &args.change).await?;
     if !args.change.dry_run {
         wait_until_applied(client, name, &before).await?;
     }
@@ -242,20 +243,20 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
 async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result<()> {
     let after = fetch_spec(client, name).await?;
     if after.stopped {
-        say::done(&format!("{name} is stopped: it checks and uses the change when it starts"));
+        message::done(&format!("{name} is stopped: it checks and uses the change when it starts"));
         return Ok(());
     }
     let restarts = after.history.restarts != before.history.restarts;
     if restarts {
-        say::note(&format!("  restarting {name}, because the engine cannot take this change while it runs"));
+        message::note(&format!("  restarting {name}, because the engine cannot take this change while it runs"));
     }
-    let reason = match managed::wait_until_ready(client, db_ref(name)).await {
+    let reason = match managed_service::wait_until_ready(client, db_ref(name)).await {
         Ok(_) => rejection_reason(client, name).await?,
         Err(error) if error.kind == api::Kind::NotPlaced && restarts => Some(error.message),
         Err(error) => return Err(error),
     };
     let Some(reason) = reason else {
-        say::done(&format!("{name} runs with the change{}", if restarts { "" } else { ", without a restart" }));
+        message::done(&format!("{name} runs with the change{}", if restarts { "" } else { ", without a restart" }));
         return Ok(());
     };
     let restore = |spec: &mut Db| {
@@ -265,8 +266,8 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
         Ok(())
     };
     let error = rolled_back_error(format!("{name} cannot run with this change, so it was taken back"), &reason);
-    noun::edit(client, db_ref(name), restore, &DryRunArgs { dry_run: false }).await?;
-    managed::wait_until_ready(client, db_ref(name)).await?;
+    resource::edit(client, db_ref(name), restore, &DryRunArgs { dry_run: false }).await?;
+    managed_service::wait_until_ready(client, db_ref(name)).await?;
     Err(error)
 }
 
@@ -278,7 +279,7 @@ pub fn rolled_back_error(message: String, reason: &str) -> Error {
 
 /// Why the primary runs with its last good settings instead of the stored ones, if it does.
 async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
-    let (stream, mut reason) = (stream::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
+    let (stream, mut reason) = (exec_attach::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
     let unknown = Error::failed(format!("{name} does not say which settings it runs with"));
     exec::run(stream, io::empty(), &mut reason).await?.success_or(unknown)?;
     Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
@@ -294,8 +295,8 @@ pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()
         spec.settings.retain(|setting, _| setting == TABLE_NAME_CASE);
         Ok(())
     };
-    noun::edit(client, db_ref(name), clear, &DryRunArgs { dry_run: false }).await?;
-    managed::wait_until_ready(client, db_ref(name)).await?;
+    resource::edit(client, db_ref(name), clear, &DryRunArgs { dry_run: false }).await?;
+    managed_service::wait_until_ready(client, db_ref(name)).await?;
     let error = rolled_back_error(format!("{name} refuses these settings, and runs without them"), &reason);
     Err(error.hint(format!("set corrected ones: roost db set {name} SETTING=VALUE")))
 }

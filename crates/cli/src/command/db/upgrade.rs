@@ -1,17 +1,20 @@
 //! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
 
-use super::{data::Database, db_ref, life, settings::rolled_back_error};
+use super::{data::Database, db_ref, lifecycle, settings::rolled_back_error};
 use crate::{
-    command::{self, login, managed, noun},
-    flags::DryRunArgs,
-    interrupt::Interrupt,
+    client::change::print_planned_action,
+    command::login,
+    managed_service,
+    output::message,
+    parser::flags::DryRunArgs,
     progress::{self, RECONNECT_TIMEOUT},
-    say, terminal,
+    resource,
+    terminal::{self, interrupt::Interrupt},
 };
-use api::name::database_volume;
 use api::{
     Error, Name, Result,
-    noun::{
+    primitives::name::database_volume,
+    resource::{
         Db, Kind, RecordView,
         db::{Engine, Upgrade, UpgradeAction, UpgradePhase},
     },
@@ -78,7 +81,7 @@ pub fn catalogue_app(engine: Engine, version: Option<&str>) -> Result<&'static s
 }
 
 async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
-    Ok(noun::get(client, Kind::Db, name).await?.1)
+    Ok(resource::get(client, Kind::Db, name).await?.1)
 }
 
 /// Runs `db upgrade`.
@@ -92,16 +95,17 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
     if let Some((_, action)) = actions.into_iter().find(|(is_asked, _)| *is_asked) {
         return run_action(client, &args, action, &before).await;
     }
-    let mut image = managed::image_or_default(args.image.clone(), catalogue_app(before.engine, args.engine_version.as_deref())?);
+    let mut image =
+        managed_service::image_or_default(args.image.clone(), catalogue_app(before.engine, args.engine_version.as_deref())?);
     if before.stopped {
         return Err(Error::conflict(format!("{name} is stopped")).hint(format!("start it: roost db start {name}")));
     }
     if args.change.dry_run {
         let target = args.engine_version.as_ref().map_or(image.name, |version| format!("version {version}"));
-        return command::print_planned_action(&format!("back up {name}, and upgrade it to {target}"));
+        return print_planned_action(&format!("back up {name}, and upgrade it to {target}"));
     }
-    managed::ensure_image(client, &mut image).await?;
-    let view: RecordView = client.get(&noun::resource_path(Kind::Db, name)).await?;
+    managed_service::ensure_image(client, &mut image).await?;
+    let view: RecordView = client.get(&resource::resource_path(Kind::Db, name)).await?;
     // An instance that does not run cannot be dumped. The manager accepts another image for it only as a repair.
     if !args.no_backup && before.upgrades.active().is_none() && view.runs.first().is_some_and(|primary| primary.serves) {
         for database in before.databases.clone() {
@@ -113,7 +117,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
         spec.image = image.clone();
         Ok(())
     };
-    noun::edit(client, db_ref(name), edit, &args.change).await?;
+    resource::edit(client, db_ref(name), edit, &args.change).await?;
     let ended = tokio::select! {
         ended = follow(client, name) => ended?,
         () = interrupt.wait() => return cancel_after_interrupt(client, name).await,
@@ -131,7 +135,7 @@ async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
             Ok(spec) => {
                 let Some(Upgrade { message, .. }) = spec.upgrades.active() else { return Ok(spec.upgrades.latest) };
                 if *message != shown && !message.is_empty() {
-                    say::note(&format!("  {message}"));
+                    message::note(&format!("  {message}"));
                     shown.clone_from(message);
                 }
                 heard = base::env::timer();
@@ -140,19 +144,19 @@ async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
             Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < RECONNECT_TIMEOUT => {}
             Err(error) => return Err(error.detail("the manager continues the upgrade, or returns to the old version")),
         }
-        tokio::time::sleep(managed::POLL_INTERVAL).await;
+        tokio::time::sleep(managed_service::POLL_INTERVAL).await;
     }
 }
 
 async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<u8> {
     let Some(upgrade) = ended else {
-        say::done(&format!("{name} has this image already"));
+        message::done(&format!("{name} has this image already"));
         return Ok(0);
     };
     progress::wait_for_routes(client).await;
     if upgrade.phase == UpgradePhase::Failed {
         let error = rolled_back_error(format!("{name} was not upgraded, and keeps its old version and data"), &upgrade.message);
-        return Err(match life::wait_until_ready(client, name).await {
+        return Err(match lifecycle::wait_until_ready(client, name).await {
             Ok(()) => error,
             Err(down) => error.detail(down.message).hint(format!("see: roost why {name}")),
         });
@@ -160,16 +164,19 @@ async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<
     if upgrade.major {
         let spec = fetch_spec(client, name).await?;
         let kept = format!("{}.before-upgrade-{}", spec.engine.as_str(), upgrade.started.0);
-        say::done(&format!("{name} is upgraded to {}", upgrade.image.name));
+        message::done(&format!("{name} is upgraded to {}", upgrade.image.name));
         for (setting, value) in &upgrade.settings {
-            say::note(&format!("  set {setting}={value} to keep the old version's default"));
+            message::note(&format!("  set {setting}={value} to keep the old version's default"));
         }
-        say::note(&format!("  the old data, with every write before the upgrade, is {kept} in volume {}", database_volume(name)));
-        say::note(&format!("  to go back to it: roost db upgrade {name} --rollback"));
-        say::note(&format!("  to free its space: roost db upgrade {name} --finalize"));
-        spec.replica.iter().for_each(|server| say::note(&format!("  copying the data to the replica on {server}")));
+        message::note(&format!(
+            "  the old data, with every write before the upgrade, is {kept} in volume {}",
+            database_volume(name)
+        ));
+        message::note(&format!("  to go back to it: roost db upgrade {name} --rollback"));
+        message::note(&format!("  to free its space: roost db upgrade {name} --finalize"));
+        spec.replica.iter().for_each(|server| message::note(&format!("  copying the data to the replica on {server}")));
     }
-    life::wait_until_ready(client, name).await.map(|()| 0)
+    lifecycle::wait_until_ready(client, name).await.map(|()| 0)
 }
 
 async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &DryRunArgs) -> Result<u8> {
@@ -177,18 +184,18 @@ async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &D
         spec.upgrades.action = Some(action);
         Ok(())
     };
-    noun::edit(client, db_ref(name), edit, change).await
+    resource::edit(client, db_ref(name), edit, change).await
 }
 
 async fn cancel_after_interrupt(client: &Client, name: &Name) -> Result<u8> {
-    say::note("  cancelling the upgrade");
+    message::note("  cancelling the upgrade");
     let cancelled = request(client, name, UpgradeAction::Cancel, &DryRunArgs { dry_run: false }).await;
     if let Err(error) = cancelled {
         // The upgrade may have ended just now.
         let spec = fetch_spec(client, name).await?;
         return if spec.upgrades.active().is_some() { Err(error) } else { report(client, name, spec.upgrades.latest).await };
     }
-    life::wait_until_ready(client, name).await?;
+    lifecycle::wait_until_ready(client, name).await?;
     Err(Error::new(api::Kind::Interrupted, format!("the upgrade was cancelled: {name} keeps its old version and data")))
 }
 
@@ -216,10 +223,10 @@ async fn run_action(client: &Client, args: &UpgradeArgs, action: UpgradeAction, 
     }
     if let (UpgradeAction::Rollback, Some(previous)) = (action, &before.upgrades.previous) {
         let kept = format!("{}.after-upgrade-{}", before.engine.as_str(), previous.upgraded.0);
-        say::note(&format!("  the newer version's data is kept as {kept} in volume {}", database_volume(name)));
+        message::note(&format!("  the newer version's data is kept as {kept} in volume {}", database_volume(name)));
     }
     if !before.stopped {
-        life::wait_until_ready(client, name).await?;
+        lifecycle::wait_until_ready(client, name).await?;
     }
     Ok(code)
 }

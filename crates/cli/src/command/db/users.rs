@@ -4,15 +4,11 @@ use super::{
     data::{self, Database},
     db_ref,
 };
-use crate::{
-    command::{image, managed, noun},
-    flags::DryRunArgs,
-    say,
-};
+use crate::{command::image, managed_service, output::message, parser::flags::DryRunArgs, resource};
 use api::{
     Error, Name, Result,
-    app::AppRecord,
-    noun::{Db, Kind, Resource as _, db::Account},
+    cluster::app::AppRecord,
+    resource::{Db, Kind, Resource as _, db::Account},
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -80,9 +76,9 @@ impl PasswordArgs {
     /// An account with this password, and no rights.
     pub async fn account(&self, user: &str) -> Result<Account> {
         let password = match self.password.as_deref() {
-            Some("-") => managed::secret(image::read_password(user).await?),
-            Some(password) => managed::secret(password),
-            None => managed::generate_password(),
+            Some("-") => managed_service::secret(image::read_password(user).await?),
+            Some(password) => managed_service::secret(password),
+            None => managed_service::generate_password(),
         };
         Ok(Account { password, unseen: self.password.is_none(), ..Account::default() })
     }
@@ -113,16 +109,16 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 impl UserArgs {
     async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
-        let code = managed::edit(client, db_ref(&self.name), edit, &self.change).await?;
+        let code = managed_service::edit(client, db_ref(&self.name), edit, &self.change).await?;
         print_password_hint(client, &self.name).await.map(|()| code)
     }
 
     /// Creates a database with a locale of its own, before the grant that takes it over.
     async fn create_database(&self, client: &Client, name: &str, new: &Account, locale: &sqldump::Locale<'_>) -> Result<()> {
-        let (_, mut spec): (_, Db) = noun::get(client, Kind::Db, &self.name).await?;
+        let (_, mut spec): (_, Db) = resource::get(client, Kind::Db, &self.name).await?;
         data::require_running(&self.name, &spec)?;
         self.grant(&mut spec, name, new)?;
-        api::validate::check(spec.validate())?;
+        api::spec::validate::check(spec.validate())?;
         let database = Database { client, instance: &self.name, engine: spec.engine, name: name.to_owned() };
         match locale.create_database(spec.engine, name, &database.facts().await?)? {
             Some(statement) if !self.change.dry_run => {
@@ -136,7 +132,7 @@ impl UserArgs {
     async fn warn_about_apps(&self, client: &Client) -> Result<()> {
         let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
         for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
-            say::note(&format!(
+            message::note(&format!(
                 "warning: app {name} keeps the old password. If it connects as {}, remove its container and get it again with the \
                  new password as a setting; see: roost apps show {app}",
                 self.user
@@ -175,10 +171,10 @@ impl UserArgs {
 
 /// Says how generated passwords are shown, if any waits for that.
 pub async fn print_password_hint(client: &Client, name: &Name) -> Result<()> {
-    let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
+    let (_, spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
     if !unseen.is_empty() {
-        say::note(&format!("  the password of {} is shown once by: roost db show {name} --password", unseen.join(", ")));
+        message::note(&format!("  the password of {} is shown once by: roost db show {name} --password", unseen.join(", ")));
     }
     Ok(())
 }

@@ -1,7 +1,12 @@
 //! Images as archives: taken in, and written out.
 
 use super::{follow, wait_for_outcome};
-use crate::{flags::DryRunArgs, output, say, sink};
+use crate::{
+    client::change::print_planned_action,
+    input::read_error,
+    output::{self, archive, message},
+    parser::flags::DryRunArgs,
+};
 use api::{Error, Name, Result, path};
 use clap::{Args, ValueEnum};
 use http::Method;
@@ -103,7 +108,7 @@ pub async fn export(client: &Client, args: ExportArgs) -> Result<u8> {
     let target = format!("{}/{}/export?format={format}", path::IMAGES, path::segment(&args.image));
     let mut archive = SyncIoBridge::new(client.download(&target).await?);
     let what = format!("image {}", args.image);
-    sink::write(Some(&args.file), &what, move |out| io::copy(&mut archive, out).map(drop)).await.map(|()| 0)
+    archive::write(Some(&args.file), &what, move |out| io::copy(&mut archive, out).map(drop)).await.map(|()| 0)
 }
 
 /// `roost image import`.
@@ -111,7 +116,7 @@ pub async fn import(client: &Client, args: ImportArgs) -> Result<u8> {
     let name = args.name.or(args.image).unwrap_or_else(|| stem(&args.file));
     let full = api::image::normalise(&name)?;
     if args.change.dry_run {
-        return crate::command::print_planned_action(&format!("import {} as image {full}", args.file.display()));
+        return print_planned_action(&format!("import {} as image {full}", args.file.display()));
     }
     let lines = upload_archive(client, &upload_path("import", &name, args.server.as_ref()), &args.file).await?;
     follow(lines, &name).await.map(|()| 0)
@@ -134,7 +139,7 @@ async fn upload_archive(client: &Client, target: &str, file: &Path) -> Result<Li
         return client.upload(Method::POST, target, tokio::io::stdin()).await;
     }
     let open = tokio::fs::File::open(file).await;
-    let file = open.map_err(|error| crate::command::read_error(&file.display().to_string(), &error))?;
+    let file = open.map_err(|error| read_error(&file.display().to_string(), &error))?;
     client.upload(Method::POST, target, file).await
 }
 
@@ -152,7 +157,7 @@ pub async fn load(client: &Client, args: LoadArgs) -> Result<u8> {
         output::print(&format!("Loaded image: {}\n", image.name))?;
     }
     if !args.quiet {
-        say::done(&format!("{} images in {:.1} s", images.len(), took.as_secs_f32()));
+        message::done(&format!("{} images in {:.1} s", images.len(), took.as_secs_f32()));
     }
     let fits = |platform: &str| images.iter().try_for_each(|image| super::check_platform(image, platform));
     args.platform.as_deref().map_or(Ok(()), fits).map(|()| 0)
@@ -177,7 +182,7 @@ pub async fn save(client: &Client, args: SaveArgs) -> Result<u8> {
         }
         merged.finish()
     };
-    sink::write(args.output.as_deref(), "the archive", write).await.map(|()| 0)
+    archive::write(args.output.as_deref(), "the archive", write).await.map(|()| 0)
 }
 
 /// Docker archives as one: what several of them hold is written once.

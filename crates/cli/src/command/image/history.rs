@@ -2,8 +2,7 @@
 
 use crate::{
     docker::state,
-    format::Template,
-    output::{self, Column, ListArgs, column},
+    output::{self, Column, ListArgs, column, go_template::Template},
 };
 use api::{
     Result, Timestamp,

@@ -1,11 +1,9 @@
 //! The list of images, with docker's flags.
 
 use crate::{
-    docker::state,
-    filter,
-    format::Template,
-    output::{self, Column, ListArgs, column, wide},
-    ports::PairArg,
+    docker::{filter, state},
+    output::{self, Column, ListArgs, column, go_template::Template, wide},
+    parser::values::PairArg,
 };
 use api::{Bytes, Result, Timestamp, image::ImageRecord, path};
 use clap::Args;

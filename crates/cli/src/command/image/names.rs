@@ -1,6 +1,10 @@
 //! Names of images: another one, and one less.
 
-use crate::{flags::DryRunArgs, several::Batch};
+use crate::{
+    client::change::{Route, apply_change},
+    parser::flags::DryRunArgs,
+    resource::batch::Batch,
+};
 use api::{Result, path};
 use clap::Args;
 use serde_json::json;
@@ -24,7 +28,7 @@ pub struct TagArgs {
 /// `roost image tag`.
 pub async fn tag(client: &Client, args: TagArgs) -> Result<u8> {
     let path = format!("{}/{}/tag", path::IMAGES, path::segment(&args.image));
-    crate::command::apply_change(client, crate::command::Route::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
+    apply_change(client, Route::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
 }
 
 /// Delete an image
@@ -44,9 +48,7 @@ pub async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
     let mut all = Batch::default();
     for name in &args.names {
         let path = format!("{}/{}", path::IMAGES, path::segment(name));
-        all.record_code(
-            crate::command::apply_change(client, crate::command::Route::delete(&path), &(), args.change.dry_run).await,
-        )?;
+        all.record_code(apply_change(client, Route::delete(&path), &(), args.change.dry_run).await)?;
     }
     Ok(all.exit_code())
 }

@@ -1,16 +1,17 @@
 //! `image outdated`.
 
 use crate::{
-    credentials,
-    output::{self, Column, ListArgs, column, or_dash},
-    say,
+    client::registry_credentials,
+    output::{self, Column, ListArgs, column, message, or_dash},
 };
 use api::{
     Error, Result,
-    follow::{Freshness, ImageUse, OutdatedRequest},
-    image::ImageRecord,
+    image::{
+        ImageRecord,
+        registry::external,
+        updates::{Freshness, ImageUse, OutdatedRequest},
+    },
     path,
-    registry::outside,
 };
 use clap::Args;
 use http::Method;
@@ -52,14 +53,15 @@ pub async fn outdated(client: &Client, args: OutdatedArgs) -> Result<u8> {
     }
     let images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
     let pulled = images.iter().filter(|image| image.upstream().is_some());
-    let registries: BTreeMap<_, _> = pulled.map(|image| (outside::registry_of_image(&image.name), &image.name)).collect();
-    let logins =
-        registries.into_iter().filter_map(|(registry, image)| Some((registry.to_owned(), credentials::login_for_image(image)?)));
+    let registries: BTreeMap<_, _> = pulled.map(|image| (external::registry_of_image(&image.name), &image.name)).collect();
+    let logins = registries
+        .into_iter()
+        .filter_map(|(registry, image)| Some((registry.to_owned(), registry_credentials::login_for_image(image)?)));
     let request = OutdatedRequest { logins: logins.collect() };
     let mut rows: Vec<ImageUse> = client.send(Method::POST, &format!("{}:outdated", path::IMAGES), &request).await?;
     let problems: BTreeSet<String> = rows.iter().filter_map(|row| row.message.clone()).collect();
     rows.retain(|row| args.all || !matches!(row.state, Freshness::Current | Freshness::Pinned));
     output::list(rows, COLUMNS, &args.list)?;
-    problems.iter().for_each(|problem| say::error(&Error::failed(problem)));
+    problems.iter().for_each(|problem| message::error(&Error::failed(problem)));
     Ok(u8::from(!problems.is_empty()))
 }

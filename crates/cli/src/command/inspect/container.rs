@@ -3,8 +3,8 @@
 use crate::docker::state;
 use api::{
     Timestamp,
+    cluster::server::ServerSpec,
     image::ImageConfig,
-    server::ServerSpec,
     spec::{ContainerTemplate, Limits, Logging, NetworkMode, PodTemplate, PublishedPort, Restart, Swap},
     view::{ContainerDetail, ContainerView},
 };
@@ -238,7 +238,7 @@ fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
     let gateway = server.map(|server| server.gateway().to_string()).unwrap_or_default();
     let prefix = server.map_or(0, |server| server.subnet.prefix_len());
     let ipv6 = |network: &str| view.ipv6.get(network).map(|own| (own.addr().to_string(), own.prefix_len())).unwrap_or_default();
-    let (address6, prefix6) = ipv6(api::noun::network::DEFAULT);
+    let (address6, prefix6) = ipv6(api::resource::network::DEFAULT);
     let own = json!({
         "IPAddress": address,
         "GlobalIPv6Address": address6,
@@ -274,7 +274,7 @@ fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::Template;
+    use crate::output::go_template::Template;
 
     fn detail() -> ContainerDetail {
         serde_json::from_value(json!({

@@ -1,10 +1,12 @@
 //! What commands about jobs take.
 
 use crate::{
-    command::template::{NetworkArg, ProjectedFileChanges, TemplateArgs},
-    flags::ChangeArgs,
     output::{self, Format, ListArgs},
-    ports::{PairArg, PortsArg},
+    parser::{
+        flags::ChangeArgs,
+        values::{PairArg, PortsArg},
+    },
+    pod_flags::{NetworkArg, ProjectedFileChanges, TemplateArgs},
 };
 use api::{
     Error, Name, Result, Span,

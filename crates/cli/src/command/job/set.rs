@@ -1,11 +1,11 @@
 //! `job set`: settings that make no new revision.
 
 use crate::{
-    command::{Route, send_dry_run},
-    flags::DryRunArgs,
-    say,
+    client::change::{Route, send_dry_run},
+    output::message,
+    parser::flags::DryRunArgs,
 };
-use api::{Name, Result, Span, follow::FollowRequest, view::ChangeSummary};
+use api::{Name, Result, Span, image::updates::FollowRequest, view::ChangeSummary};
 use clap::{ArgGroup, Args};
 use http::Method;
 use wire::client::Client;
@@ -44,7 +44,7 @@ pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         return send_dry_run(client, Route::post(&path), &request).await;
     }
     let changed: ChangeSummary = client.send(Method::POST, &path, &request).await?;
-    changed.summary.iter().take(1).for_each(|line| say::done(line));
-    changed.summary.iter().skip(1).for_each(|line| say::note(&format!("  {line}")));
+    changed.summary.iter().take(1).for_each(|line| message::done(line));
+    changed.summary.iter().skip(1).for_each(|line| message::note(&format!("  {line}")));
     Ok(0)
 }

@@ -1,21 +1,23 @@
 //! Changes of a load balancer that runs: its backends and its settings.
 
 use super::options::OptionArgs;
-use crate::command::proxy::{HttpArgs, TrustArgs};
 use crate::{
     command::{
-        chain,
-        https::{self, AcmeArgs},
-        instances, managed,
-        noun::{self, ResourceRef},
+        certificates::{self, AcmeArgs},
         site,
     },
-    flags::DryRunArgs,
-    say,
+    managed_service::{
+        self,
+        http_flags::{HttpArgs, TrustArgs},
+        placement,
+    },
+    output::{message, request_chain},
+    parser::flags::DryRunArgs,
+    resource::{self, ResourceRef},
 };
 use api::{
     Error, Name, Result,
-    noun::{Backend, Kind, Lb, backend::BackendTarget, lb::Traffic},
+    resource::{Backend, Kind, Lb, frontend::backend::BackendTarget, lb::Traffic},
 };
 use clap::{Subcommand, ValueEnum};
 use wire::client::Client;
@@ -32,7 +34,7 @@ pub enum Backends {
         #[arg(required = true)]
         backends: Vec<Backend>,
         #[command(flatten)]
-        missing: crate::command::put::MissingArgs,
+        missing: crate::resource::put::MissingArgs,
         #[command(flatten)]
         change: DryRunArgs,
     },
@@ -129,13 +131,13 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
         }
     };
     let options = if let Backends::Add { missing, .. } = &command { missing.to_put_options(change) } else { change.into() };
-    let code = managed::edit(client, ResourceRef { kind: Kind::Lb, name }, edit, options).await?;
+    let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, edit, options).await?;
     // Scripts add addresses by the hundred, and each look probes all backends. Names are what people mistype.
     if let Backends::Add { backends, .. } = &command
         && !change.dry_run
         && backends.iter().any(|backend| !matches!(backend.place, BackendTarget::Address(_)))
     {
-        chain::warn_about_broken_backends(client, name, backends).await?;
+        request_chain::warn_about_broken_backends(client, name, backends).await?;
     }
     Ok(code)
 }
@@ -151,23 +153,25 @@ fn add_backend(spec: &mut Lb, backend: Backend) {
 pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     if args.setting == Setting::Servers {
-        let servers = instances::parse_servers(&args.value)?;
-        return instances::set_servers::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
+        let servers = placement::parse_servers(&args.value)?;
+        return placement::set_servers::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
     }
     if args.setting == Setting::Vip {
-        return instances::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
+        return placement::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
-    let code = managed::edit(client, ResourceRef { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
-    let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
+    let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
+    let (_, spec): (_, Lb) = resource::get(client, Kind::Lb, name).await?;
     match (args.setting, &spec.url) {
         _ if args.change.dry_run => {}
         (Setting::Cert, _) if spec.next_certificate.is_some() => {
-            say::note(&format!("the certificate waits for its key: roost lb set {name} key <file>"))
+            message::note(&format!("the certificate waits for its key: roost lb set {name} key <file>"))
         }
         (Setting::Key, _) if spec.next_key.is_some() => {
-            say::note(&format!("the key waits for its certificate: roost lb set {name} cert <file>"))
+            message::note(&format!("the key waits for its certificate: roost lb set {name} cert <file>"))
         }
-        (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::wait_until_issued(client, host).await?,
+        (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => {
+            certificates::wait_until_issued(client, host).await?
+        }
         _ => {}
     }
     Ok(code)
@@ -188,8 +192,8 @@ impl SetArgs {
             Setting::Cert | Setting::Key if value.is_none() => {
                 (spec.tls, spec.next_certificate, spec.next_key) = (None, None, None)
             }
-            Setting::Cert => https::stage_certificate(spec, &self.value)?,
-            Setting::Key => spec.next_key = Some(managed::secret(https::read_pem(&self.value)?)),
+            Setting::Cert => certificates::stage_certificate(spec, &self.value)?,
+            Setting::Key => spec.next_key = Some(managed_service::secret(certificates::read_pem(&self.value)?)),
             Setting::Acme => spec.acme = self.ca.to_acme(value)?,
             Setting::Workers => {
                 spec.workers = value.filter(|value| *value != "auto").map(str::parse).transpose().map_err(|_| wrong("1 to 64"))?
@@ -243,7 +247,7 @@ fn as_flag(setting: Setting, value: &str) -> OptionArgs {
 pub fn publish_https(spec: &mut Lb) {
     let has = |port| spec.publish.iter().any(|own| own.container == port);
     if spec.is_secure() && spec.protocol == Traffic::Http && has(spec.port) && !has(443) {
-        spec.publish.push(managed::same_port(443));
+        spec.publish.push(managed_service::same_port(443));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The HTTP options of a load balancer, which `lb add` and `lb set` take as flags.
 
-use crate::command::proxy::HttpArgs;
-use api::{Result, noun::Lb};
+use crate::managed_service::http_flags::HttpArgs;
+use api::{Result, resource::Lb};
 use clap::Args;
 
 #[derive(Args, Default, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! The servers and the floating IP of a load balancer.
 
 use super::change::publish_https;
-use crate::command::{instances::MultiServerSpec, managed};
+use crate::managed_service::{self, placement::MultiServerSpec};
 use api::{
     Name,
-    noun::{Lb, Vip},
+    resource::{Lb, Vip},
 };
 
 impl MultiServerSpec for Lb {
@@ -24,7 +24,7 @@ impl MultiServerSpec for Lb {
     fn set_vip(&mut self, vip: Option<Vip>) {
         // Only published ports answer at a floating IP.
         if vip.is_some() && self.image.is_some() && self.publish.is_empty() {
-            self.publish.push(managed::same_port(self.port));
+            self.publish.push(managed_service::same_port(self.port));
             publish_https(self);
         }
         self.vip = vip;

@@ -4,11 +4,8 @@ use super::{
     change::{self, SetArgs, Setting},
     options::OptionArgs,
 };
-use crate::{
-    command::{https::AcmeArgs, managed, noun::ResourceRef},
-    flags::DryRunArgs,
-};
-use api::{Error, Name, Result, noun::Kind};
+use crate::{command::certificates::AcmeArgs, managed_service, parser::flags::DryRunArgs, resource::ResourceRef};
+use api::{Error, Name, Result, resource::Kind};
 use clap::Args;
 use wire::client::Client;
 
@@ -45,7 +42,7 @@ pub async fn run(client: &Client, command: SetCommand) -> Result<u8> {
         (None, true) => Err(Error::usage("nothing to change: name a setting and its value").hint("see: roost lb set --help")),
         (None, false) if ca != AcmeArgs::default() => Err(Error::usage("the flags for ACME belong to the setting acme")),
         (None, false) => {
-            managed::edit(client, ResourceRef { kind: Kind::Lb, name: &lb }, |spec| options.apply(spec), &change).await
+            managed_service::edit(client, ResourceRef { kind: Kind::Lb, name: &lb }, |spec| options.apply(spec), &change).await
         }
     }
 }

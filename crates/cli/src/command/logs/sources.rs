@@ -1,7 +1,7 @@
 //! Whose lines are read: of containers, and of jobs with all their instances.
 
 use super::{LogsArgs, Tail};
-use crate::{moment::TimeArg, say};
+use crate::{output::message, parser::time::TimeArg};
 use api::{
     Error, InstanceId, Kind, Result, Timestamp, path,
     stream::LogLine,
@@ -106,7 +106,7 @@ async fn open_target(client: &Client, target: &str, args: &LogsArgs) -> Result<O
         None => None,
     };
     let Ok(job) = fetch_job(client, target).await else {
-        let containers = crate::command::instance_state::containers_of(client, target).await;
+        let containers = crate::managed_service::instance_state::containers_of(client, target).await;
         if !containers.is_empty() {
             let opened = join_all(containers.iter().map(|name| Source::open(client, name.as_str(), &query))).await;
             return Ok(OpenedTarget { sources: available(opened)?, job: None });
@@ -131,7 +131,7 @@ fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
         return Err(missing.remove(0));
     }
     // What can be had is shown, and what cannot is named.
-    missing.iter().for_each(|error| say::note(&format!("left out: {}", error.message)));
+    missing.iter().for_each(|error| message::note(&format!("left out: {}", error.message)));
     there.into_iter().collect()
 }
 

@@ -1,10 +1,10 @@
 //! The flags of `network add` that say which addresses containers get.
 
-use crate::say;
+use crate::output::message;
 use api::{
     Error, Result,
-    ipv6::Prefix,
-    noun::{Network, network::Lan},
+    network::ipv6::Prefix,
+    resource::{Network, network::Lan},
 };
 use clap::Args;
 use std::str::FromStr;
@@ -50,7 +50,7 @@ impl AddressArgs {
                 Some(("macvlan_mode", mode)) => {
                     return Err(Error::usage(format!("macvlan mode {mode} is not possible: use bridge")));
                 }
-                _ => say::note(&format!("--opt has no effect: this driver has no setting {option}")),
+                _ => message::note(&format!("--opt has no effect: this driver has no setting {option}")),
             }
         }
         match interface {
@@ -71,10 +71,10 @@ impl AddressArgs {
 
     fn warn_about_unused_flags(&self) {
         if !self.gateway.is_empty() {
-            say::note("--gateway has no effect: the gateway is the first address of the subnet");
+            message::note("--gateway has no effect: the gateway is the first address of the subnet");
         }
         if !self.ip_range.is_empty() {
-            say::note("--ip-range has no effect: containers have any address of the subnet");
+            message::note("--ip-range has no effect: containers have any address of the subnet");
         }
     }
 }

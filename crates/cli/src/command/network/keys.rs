@@ -1,14 +1,13 @@
 //! The servers' WireGuard keys: listed and rotated.
 
 use crate::{
-    command::{Route, apply_change},
-    flags::ChangeArgs,
-    output::{self, Column, ListArgs, column, or_dash},
-    say,
+    client::change::{Route, apply_change},
+    output::{self, Column, ListArgs, column, message, or_dash},
+    parser::flags::ChangeArgs,
 };
 use api::{
     Error, Kind, Name, Result, Span, Timestamp,
-    mesh::{RotateRequest, Rotation},
+    network::mesh::{RotateRequest, Rotation},
     path,
     view::ServerView,
 };
@@ -66,7 +65,7 @@ pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
     };
     tokio::time::timeout(timeout.duration(), wait_for_rotation(client, &request.servers)).await.map_err(late)??;
     crate::progress::wait_for_routes(client).await;
-    say::done("the new keys are in use");
+    message::done("the new keys are in use");
     Ok(0)
 }
 

@@ -2,15 +2,21 @@
 
 use super::{
     check::{self, Machine, MachineArgs},
-    consent::{self, ConfirmArgs},
+    confirm::{self, ConfirmArgs},
     preflight::Step,
     server_path,
     software::{STEPS_SCRIPT, UNIT, sha256},
 };
-use crate::{ports::PairArg, progress::ProgressLine, say};
+use crate::{
+    client::change::{Route, apply_change},
+    input::read_error,
+    output::message,
+    parser::values::PairArg,
+    progress::ProgressLine,
+};
 use api::{
     Error, Result, Span,
-    install::BINARY,
+    cluster::install::BINARY,
     path,
     view::{ChangeSummary, ServerView, Token},
 };
@@ -76,8 +82,8 @@ impl Installation<'_> {
             let line = ProgressLine::new(&what);
             let done = self.run_step(step, &line).await;
             let took = line.finish();
-            done.map_err(|error| consent::step_error(&what, error))?;
-            say::done(&format!("{what}   {:.1} s", took.as_secs_f32()));
+            done.map_err(|error| confirm::step_error(&what, error))?;
+            message::done(&format!("{what}   {:.1} s", took.as_secs_f32()));
         }
         self.finish().await
     }
@@ -102,7 +108,7 @@ impl Installation<'_> {
 
     async fn copy_binary(&self, line: &ProgressLine) -> Result<()> {
         let source: Box<dyn AsyncRead + Unpin> = match &self.args.machine.binary {
-            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(|error| crate::command::read_error(file, &error))?),
+            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(|error| read_error(file, &error))?),
             None => Box::new(self.client.download(BINARY).await?),
         };
         let (binary, mut sent) = (&self.machine.survey.cluster.binary, 0);
@@ -120,13 +126,7 @@ impl Installation<'_> {
 
     async fn set_labels(&self) -> Result<u8> {
         let (server, settings) = (server_path(&self.args.machine.name), json!({"labels": self.labels()}));
-        crate::command::apply_change(
-            self.client,
-            crate::command::Route::patch(&server),
-            &settings,
-            self.args.consent.change.dry_run,
-        )
-        .await
+        apply_change(self.client, Route::patch(&server), &settings, self.args.consent.change.dry_run).await
     }
 
     async fn join(&self) -> Result<()> {
@@ -152,8 +152,8 @@ impl Installation<'_> {
             tokio::time::timeout(FIRST_REPORT_TIMEOUT, self.wait_for_report()).await.map_err(|_| late)??;
         self.set_labels().await?;
         crate::progress::wait_for_routes(self.client).await;
-        problems.iter().for_each(|problem| say::note(&format!("warning: {problem}")));
-        say::done(&format!("{name} is up   {} · containers {}", spec.address, spec.subnet));
+        problems.iter().for_each(|problem| message::note(&format!("warning: {problem}")));
+        message::done(&format!("{name} is up   {} · containers {}", spec.address, spec.subnet));
         Ok(())
     }
 

@@ -8,14 +8,16 @@ use super::{
     software::sha256,
 };
 use crate::{
-    output::{self, Format},
-    say,
+    input::read_error,
+    output::{self, Format, message},
 };
 use api::{
     Bytes, Error, Kind, Name, Result,
-    install::{Executable, INSTALLER, Installer},
+    cluster::{
+        install::{Executable, INSTALLER, Installer},
+        server::Liveness,
+    },
     path,
-    server::Liveness,
     view::ServerView,
 };
 use clap::Args;
@@ -68,7 +70,7 @@ pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
     }
     machine.report_findings(findings)?;
     if machine.survey.membership == Membership::Silent {
-        say::note(&format!("warning: its agent does not report; start it: roost server add {}", args.machine.name));
+        message::note(&format!("warning: its agent does not report; start it: roost server add {}", args.machine.name));
     }
     Ok(0)
 }
@@ -76,12 +78,17 @@ pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
 impl Machine {
     /// Prints the warnings, and fails with all problems at once.
     pub fn report_findings(&self, Findings { problems, warnings }: Findings) -> Result<()> {
-        warnings.iter().for_each(|warning| say::note(&format!("warning: {warning}")));
+        warnings.iter().for_each(|warning| message::note(&format!("warning: {warning}")));
         let (at, facts) = (&self.login.destination, &self.survey.facts);
         if !problems.is_empty() {
             return Err(Error { details: problems, ..Error::failed(format!("{at} fails the checks; nothing was changed")) });
         }
-        say::done(&format!("{at} passes the checks   {} · {} · {}", facts.text("os"), facts.text("arch"), facts.size("memory")));
+        message::done(&format!(
+            "{at} passes the checks   {} · {} · {}",
+            facts.text("os"),
+            facts.text("arch"),
+            facts.size("memory")
+        ));
         Ok(())
     }
 }
@@ -133,7 +140,7 @@ async fn lookup<T: DeserializeOwned>(client: &Client, list: &str, name: &Name) -
 
 /// Describes a local binary. Its architecture is `e_machine` of its header (elf(5)).
 fn describe_binary(file: &str) -> Result<Executable> {
-    let bytes = std::fs::read(file).map_err(|error| crate::command::read_error(file, &error))?;
+    let bytes = std::fs::read(file).map_err(|error| read_error(file, &error))?;
     let arch = match bytes.get(18..20).filter(|_| bytes.starts_with(b"\x7fELF")) {
         Some([62, 0]) => "x86_64",
         Some([183, 0]) => "aarch64",

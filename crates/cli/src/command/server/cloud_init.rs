@@ -3,10 +3,10 @@
 use super::software::{PACKAGES, STEPS_SCRIPT, UNIT};
 use api::{
     Error, Result,
-    install::{BINARY, INSTALLER, Installer, SECRET_HEADER},
+    cluster::install::{BINARY, INSTALLER, Installer, SECRET_HEADER},
 };
 use serde_json::json;
-use wire::{client::Client, token::JoinToken};
+use wire::{client::Client, join_token::JoinToken};
 
 /// In memory, so that these copies of the token never reach the disk.
 const JOIN_DIR: &str = "/run/roost-join";

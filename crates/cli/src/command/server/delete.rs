@@ -2,7 +2,7 @@
 
 use super::{
     check,
-    consent::{self, ConfirmArgs},
+    confirm::{self, ConfirmArgs},
     destination::{Destination, SshArgs, SshLogin},
     facts::Facts,
     remote::Remote,
@@ -10,13 +10,13 @@ use super::{
     software::STEPS_SCRIPT,
 };
 use crate::{
-    command::{Route, apply_change},
+    client::change::{Route, apply_change},
+    output::message,
     progress::ProgressLine,
-    say,
 };
 use api::{
     Error, Name, Result,
-    install::{INSTALLER, Installer},
+    cluster::install::{INSTALLER, Installer},
     path,
     view::{ChangeSummary, ServerView},
 };
@@ -69,7 +69,7 @@ pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
         uninstall(&remote).await?;
         // The record goes last: the next run needs its address if this one is interrupted.
         apply_change(client, Route::delete(&removal(true)), &(), false).await?;
-        say::done(&format!("{} is uninstalled and removed from the cluster", args.name));
+        message::done(&format!("{} is uninstalled and removed from the cluster", args.name));
         Ok(())
     };
     args.consent.confirm_and_run(&plan(&args.name, &facts), work).await
@@ -107,5 +107,5 @@ async fn uninstall(remote: &Remote) -> Result<()> {
     let line = ProgressLine::new("uninstall");
     let done = remote.run(STEPS_SCRIPT, &["uninstall"], tokio::io::empty()).await;
     line.finish();
-    done.map(drop).map_err(|error| consent::step_error("uninstall", error))
+    done.map(drop).map_err(|error| confirm::step_error("uninstall", error))
 }

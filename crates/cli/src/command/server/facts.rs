@@ -4,7 +4,7 @@ use super::{
     remote::Remote,
     software::{FACTS_SCRIPT, PACKAGES},
 };
-use api::{Bytes, Result, error::sanitise_message, server::ServerSpec};
+use api::{Bytes, Result, cluster::server::ServerSpec, error::sanitise_message};
 use ipnet::Ipv4Net;
 use std::net::{Ipv4Addr, SocketAddr};
 

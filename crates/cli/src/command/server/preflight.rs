@@ -4,7 +4,7 @@ use super::{
     facts::Facts,
     software::{BINARY_PATH, PACKAGES, Package, UNIT, UNIT_PATH, sha256},
 };
-use api::{Bytes, Name, dataplane, install::Installer, noun::NetworkType, path};
+use api::{Bytes, Name, cluster::install::Installer, network::dataplane, path, resource::NetworkType};
 use serde::Serialize;
 
 /// Oldest kernel that has the system calls Roost needs, and the oldest that is tested.
@@ -155,7 +155,7 @@ impl Survey {
 
     fn conflicts(&self, found: &mut Findings) {
         let mut ports = vec![("tcp", path::AGENT_PORT), ("udp", dataplane::VXLAN_PORT)];
-        ports.extend((self.cluster.network == NetworkType::Wireguard).then_some(("udp", api::wireguard::PORT)));
+        ports.extend((self.cluster.network == NetworkType::Wireguard).then_some(("udp", api::network::wireguard::PORT)));
         ports.extend((self.cluster.network == NetworkType::Bgp).then_some(("tcp", dataplane::BGP_PORT)));
         for (protocol, port) in ports {
             let used = self.facts.all(protocol).contains(&format!("{port:04X}").as_str());
@@ -222,7 +222,7 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::{Timestamp, install::Executable};
+    use api::{Timestamp, cluster::install::Executable};
 
     const GOOD: &str = "system Linux;arch x86_64;kernel 6.1.0-9;memory 999999;free-state 999999;free-binary 999;systemd ;\
                         cgroup cpu;cgroup memory;cgroup pids;manager yes;clock 1000;package nftables;route eth0 00000000 00000000";

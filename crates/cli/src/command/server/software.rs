@@ -1,6 +1,6 @@
 //! What is installed on a server, and the scripts that install it.
 
-use api::{install::Installer, noun::NetworkType};
+use api::{cluster::install::Installer, resource::NetworkType};
 use sha2::{Digest as _, Sha256};
 
 /// The read-only script that prints facts.

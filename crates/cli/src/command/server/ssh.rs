@@ -1,7 +1,7 @@
 //! One master connection made by the person's own `ssh`, so that their configuration, jump hosts, agent and security keys apply.
 
 use super::{destination::SshLogin, host_key::HostKey};
-use crate::terminal;
+use crate::{input::read_error, terminal};
 use api::{Error, Result, error::sanitise_message};
 use std::{
     fs, io,
@@ -106,7 +106,7 @@ fn ssh(login: &SshLogin) -> Command {
 /// The person's settings for this host.
 async fn settings(login: &SshLogin) -> Result<String> {
     for file in login.options.identity.iter().chain(&login.options.ssh_config) {
-        fs::metadata(file).map_err(|error| crate::command::read_error(&file.display().to_string(), &error))?;
+        fs::metadata(file).map_err(|error| read_error(&file.display().to_string(), &error))?;
     }
     let output =
         ssh(login).args(["-G", "-T", &login.destination.to_string()]).stdin(Stdio::null()).output().await.map_err(ssh_error)?;

@@ -1,7 +1,7 @@
 //! Reads the target and the flags of `check add` and `check publish`.
 
 use super::{CheckArgs, CheckKind, HostPortArg, PublishCheckArgs};
-use crate::ports::PortNumberArg;
+use crate::parser::values::PortNumberArg;
 use api::{
     Error, Result,
     spec::{HttpOptions, Probe},
@@ -142,7 +142,7 @@ fn parse_probe(kind: CheckKind, what: &str, tls: bool) -> Result<Probe> {
             let port = port.map_err(|error| error.hint("a grpc check takes PORT or PORT/SERVICE, as in 50051/shop.Cart"))?.0;
             Ok(Probe::Grpc { port, service: target.grpc_service(), tls: target.tls })
         }
-        CheckKind::Command => crate::shell::command(what)
+        CheckKind::Command => crate::parser::shell_command::command(what)
             .map(Probe::Command)
             .ok_or_else(|| Error::usage(format!("a quote is not closed in {what:?}"))),
     }

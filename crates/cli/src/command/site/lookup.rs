@@ -1,10 +1,10 @@
 //! Finds the web server of a `site` command that names none.
 
 use super::{SiteArgs, split_url};
-use crate::command::{managed::join_cell, noun};
+use crate::{managed_service::join_cell, resource};
 use api::{
     Error, Name, Result,
-    noun::{Kind, Spec, Webserver},
+    resource::{Kind, Spec, Webserver},
 };
 use clap::Arg;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ fn parse_webserver_name(word: &str) -> Result<Option<Name>> {
 
 /// All web servers.
 pub async fn webservers(client: &Client) -> Result<BTreeMap<Name, Webserver>> {
-    let records = noun::fetch_all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
+    let records = resource::fetch_all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
     Ok(records
         .filter_map(|record| if let Spec::Webserver(spec) = record.spec { Some((record.name, spec)) } else { None })
         .collect())

@@ -1,6 +1,6 @@
 //! Finds the containers that the arguments of `stats` name.
 
-use crate::command::list;
+use crate::command::ls;
 use api::{Result, path, view::ContainerView};
 use wire::client::Client;
 
@@ -17,7 +17,7 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
         // A server or job may exist without containers. The manager knows other names of a container, and words the error.
         let segment = path::segment(argument);
         if argument.ends_with(':') {
-            list::resolve_server(client, Some(argument)).await?;
+            ls::resolve_server(client, Some(argument)).await?;
         } else if client.get::<serde::de::IgnoredAny>(&format!("{}/{segment}", path::JOBS)).await.is_err() {
             names.push(client.get::<ContainerView>(&format!("{}/{segment}", path::CONTAINERS)).await?.name);
         }

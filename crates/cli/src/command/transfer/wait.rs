@@ -1,12 +1,13 @@
 //! Shows the progress and the result of a transfer.
 
 use crate::{
+    output::message,
     progress::{self, WaitOptions, WaitState},
-    say,
 };
 use api::{
-    Error, InstanceId, Kind, Name, Result, Span, path,
-    transfer::{TransferProgress, TransferState as State, TransferView},
+    Error, InstanceId, Kind, Name, Result, Span,
+    cluster::transfer::{TransferProgress, TransferState as State, TransferView},
+    path,
 };
 use std::time::Duration;
 use wire::client::Client;
@@ -30,7 +31,7 @@ pub async fn wait_until_finished(
     let view = view.ok_or_else(|| hinted(Error::unreachable("the manager went away; the transfer goes on when it is back")))?;
     progress::wait_for_routes(client).await;
     if let Some(server) = &view.waiting_for {
-        say::note(&format!("server {server} does not answer: it is cleaned up when it is back"));
+        message::note(&format!("server {server} does not answer: it is cleaned up when it is back"));
     }
     Ok((view, took))
 }
@@ -66,6 +67,10 @@ pub fn report_result(view: TransferView, took: Duration) -> Result<()> {
         return Err(error.detail(format!("{container} stays on {from}")));
     }
     let down = down.map(|down| format!("   down for {:.1} s", down.duration().as_secs_f32())).unwrap_or_default();
-    say::done(&format!("{from}:{container} {verb} to {to}:{name}   {} sent in {:.1} s{down}", progress.sent, took.as_secs_f32()));
+    message::done(&format!(
+        "{from}:{container} {verb} to {to}:{name}   {} sent in {:.1} s{down}",
+        progress.sent,
+        took.as_secs_f32()
+    ));
     Ok(())
 }

@@ -1,9 +1,8 @@
 //! The commands about volumes, and their flags.
 
 use crate::{
-    flags::DryRunArgs,
     output::{self, Format, ListArgs},
-    ports::PairArg,
+    parser::{flags::DryRunArgs, values::PairArg},
 };
 use api::{
     Bytes, Error, Name, Result, Span,

@@ -5,11 +5,9 @@ use super::{
     fetch_details, is_labelled,
 };
 use crate::{
-    format::Template,
-    output::{self, Column, Format, column, or_dash},
-    ports::PairArg,
-    say,
-    several::Batch,
+    output::{self, Column, Format, column, go_template::Template, message, or_dash},
+    parser::values::PairArg,
+    resource::batch::Batch,
 };
 use api::{
     Name, Result, Span, Timestamp, path,
@@ -53,7 +51,7 @@ const COLUMNS: &[Column<VolumeView>] = &[
 ];
 
 pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeListArgs) -> Result<u8> {
-    crate::command::exists::check_server_filter(client, &list).await?;
+    crate::resource::filter_names::check_server_filter(client, &list).await?;
     let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     for PairArg(key, value) in std::mem::take(&mut list.filter) {
         match (key.as_str(), value.as_str()) {
@@ -183,6 +181,6 @@ pub async fn copies(client: &Client, args: &VolumeItemsArgs) -> Result<u8> {
     let copies = record.copies.into_iter().map(|(server, taken)| CopyRow { server, state: state(taken), taken });
     let holder = view.server.map(|server| CopyRow { server, state: "holder", taken: None });
     output::list(holder.into_iter().chain(copies).collect(), COPY_COLUMNS, &args.list)?;
-    problems.iter().for_each(|problem| say::note(problem));
+    problems.iter().for_each(|problem| message::note(problem));
     Ok(u8::from(!problems.is_empty()))
 }

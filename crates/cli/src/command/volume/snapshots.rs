@@ -1,15 +1,14 @@
 //! Snapshots and clones of volumes.
 
 use super::{
-    super::{Route, print_planned_action},
     args::{RestoreArgs, SnapshotArgs, VolumeChangeArgs, VolumeItemsArgs},
-    fetch_details, moving, send_change, send_long_request,
+    fetch_details, relocate, send_change, send_long_request,
     show::age,
     volume_path,
 };
 use crate::{
-    output::{self, Column, column, or_dash},
-    say,
+    client::change::{Route, print_planned_action},
+    output::{self, Column, column, message, or_dash},
 };
 use api::{
     Error, Result, Timestamp, path,
@@ -55,7 +54,7 @@ const COLUMNS: &[Column<SnapshotOnServer>] = &[
 
 pub async fn list(client: &Client, args: &VolumeItemsArgs) -> Result<u8> {
     let details = fetch_details(client, &args.volume, args.server.as_ref()).await?;
-    details.problems.iter().for_each(|problem| say::note(problem));
+    details.problems.iter().for_each(|problem| message::note(problem));
     output::list(details.snapshots, COLUMNS, &args.list).map(|()| 0)
 }
 
@@ -66,11 +65,11 @@ pub async fn restore(client: &Client, RestoreArgs { volume, snapshot, beside, on
     if let Some(new) = beside {
         return clone(client, &format!("{volume}@{snapshot}"), new, &on).await;
     }
-    let running = moving::RunningContainers::fetch(client, &fetch_details(client, volume, on.server.as_ref()).await?).await?;
+    let running = relocate::RunningContainers::fetch(client, &fetch_details(client, volume, on.server.as_ref()).await?).await?;
     if let Some(code) = send_change(client, Route::post(&path), &(), &on.change).await? {
         return Ok(code);
     }
-    say::done(&format!("volume {volume} restored from {snapshot}; the replaced data is kept as a snapshot for a day"));
+    message::done(&format!("volume {volume} restored from {snapshot}; the replaced data is kept as a snapshot for a day"));
     running.wait_for_restart(client).await
 }
 

@@ -3,19 +3,19 @@
 use crate::admit::{container, place, references, transfer};
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
+    cluster::transfer::{InstanceFiles, TransferRequest},
     plan::{ContainerPlan, Owner, Placement},
-    transfer::{InstanceFiles, TransferRequest},
     volume::{Departure, Move, request::MoveVolume},
 };
-use plan::volume::{Group, relocated, users};
+use plan::storage::volume::{Group, relocated, users};
 use std::sync::Arc;
 
 /// The cluster with a move begun.
 pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: Timestamp) -> Result<ClusterState> {
-    let (group, to, mut next) = (plan::volume::group(state, name), &move_request.to, state.clone());
+    let (group, to, mut next) = (plan::storage::volume::group(state, name), &move_request.to, state.clone());
     container::check_server_alive(state, to)?;
     transfer::check_bandwidth(move_request.bandwidth)?;
-    if plan::volume::is_shared(state, name) {
+    if plan::storage::volume::is_shared(state, name) {
         return Err(Error::usage(format!("volume {name} is shared, so it needs no move")));
     }
     if move_request.adopt {
@@ -53,17 +53,17 @@ pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: T
 }
 
 fn adopt(state: &ClusterState, group: &Group, to: &Name) -> Result<ClusterState> {
-    match group.iter().find(|name| !plan::volume::servers_with_stray_data(state, name).contains(&to)) {
+    match group.iter().find(|name| !plan::storage::volume::servers_with_stray_data(state, name).contains(&to)) {
         Some(name) => {
             Err(Error::conflict(format!("volume {name} can be adopted only if {to} has its data, and its holder has none")))
         }
-        None => Ok(plan::volume::adopted(state, group, to)),
+        None => Ok(plan::storage::volume::adopted(state, group, to)),
     }
 }
 
 /// Says so if the holder of a volume has no data, and another server has.
 pub fn misplaced_data_error(state: &ClusterState, name: &str) -> Option<Error> {
-    let server = *plan::volume::servers_with_stray_data(state, name).first()?;
+    let server = *plan::storage::volume::servers_with_stray_data(state, name).first()?;
     let error = Error::conflict(format!("the holder of volume {name} has no data, and {server} has a volume of that name"));
     Some(error.hint(format!("if that is the data: roost volume move {name} {server} --adopt")))
 }

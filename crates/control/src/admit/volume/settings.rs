@@ -32,7 +32,7 @@ pub fn apply(state: &ClusterState, mut volume: Volume, settings: &VolumeSettings
     if settings.copies.is_some() || !settings.copy_on.is_empty() {
         place_copies(state, &mut volume, &settings.copy_on)?;
     }
-    for (owner, template) in plan::volume::mounting(state, &volume.name).filter(|_| volume.replication.is_some()) {
+    for (owner, template) in plan::storage::volume::mounting(state, &volume.name).filter(|_| volume.replication.is_some()) {
         references::check_not_owned(state, owner.name().as_str())?;
         mounts::check_volume_mountable(&volume, template)?;
         mounts::check_survives_failover(&volume, owner, template)?;
@@ -98,7 +98,7 @@ fn replication(volume: &Volume, settings: &VolumeSettings) -> Result<Option<Repl
 fn place_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) -> Result<()> {
     for server in named.iter().filter(|server| !volume.copies.contains_key(*server)) {
         container::check_server_alive(state, server)?;
-        if !plan::volume::copy_servers(state, volume).contains(&server) {
+        if !plan::storage::volume::copy_servers(state, volume).contains(&server) {
             return Err(Error::conflict(format!(
                 "server {server} cannot keep a copy: it has a volume {} itself, or is drained",
                 volume.name
@@ -121,7 +121,7 @@ fn place_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) -> Re
 /// Gives a volume as many copies as it should have: on the named servers, then where the newest ones are, then on the best others.
 pub fn assign_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) {
     let wanted = volume.replication.map_or(0, |replication| usize::from(replication.copies) - 1);
-    let (others, before) = (plan::volume::copy_servers(state, volume), std::mem::take(&mut volume.copies));
+    let (others, before) = (plan::storage::volume::copy_servers(state, volume), std::mem::take(&mut volume.copies));
     let mut kept: Vec<&Name> = before.keys().filter(|server| state.servers.contains_key(*server)).collect();
     kept.sort_by_key(|server| std::cmp::Reverse(before.get(*server)));
     for server in named.iter().chain(kept).chain(others) {

@@ -7,7 +7,7 @@ use api::{
     report::Phase,
     volume::anonymous::Slot,
 };
-use plan::backup::{job::VolumeRestore, survey};
+use plan::backup::{contents, job::VolumeRestore};
 
 /// Refuses options that mean nothing for a subject, or contradict each other.
 pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
@@ -27,8 +27,8 @@ pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
 
 /// Whether a server has a volume of this name, or reaches it in a share or pool.
 pub fn has_volume(state: &ClusterState, name: &str, server: &Name) -> bool {
-    plan::volume::is_shared(state, name)
-        || survey::servers(state, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
+    plan::storage::volume::is_shared(state, name)
+        || contents::servers(state, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
 }
 
 /// Refuses a volume whose data cannot be written on this server now.
@@ -50,11 +50,13 @@ pub fn replaceable(state: &ClusterState, subject: &Subject, server: &Name, repla
     let record = subject.volume().and_then(|name| state.volumes.get(&name));
     let is_shared = record.is_some_and(|volume| volume.capabilities().shared);
     let share = record.filter(|volume| volume.storage.is_whole_share(&volume.name)).and_then(|own| own.storage.source.as_ref());
-    if let Some(inner) = share.and_then(|share| plan::shared::volumes(state, share).find(|one| one.name != share.as_str())) {
+    if let Some(inner) =
+        share.and_then(|share| plan::storage::shared::volumes(state, share).find(|one| one.name != share.as_str()))
+    {
         let error = format!("{subject} is a share that also holds volume {}, which would be overwritten", inner.name);
         return Err(Error::conflict(error).hint("restore beside it with --as, and copy back what you need"));
     }
-    match survey::servers(state, subject) {
+    match contents::servers(state, subject) {
         Err(error) if error.kind != api::Kind::NotFound => Err(error),
         Ok(_) if !replace => Err(exists(subject)),
         Ok(holders) if !is_shared && !holders.contains(server) => {
@@ -84,10 +86,11 @@ pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Resu
 pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[VolumeRestore]) -> Result<()> {
     let user = state.placements().find(|(owner, at)| {
         let runs = state.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));
-        let mut mounted = survey::template(state, *owner, at).into_iter().flat_map(|template| template.volumes());
+        let mut mounted = contents::template(state, *owner, at).into_iter().flat_map(|template| template.volumes());
         let is_target = matches!(target, Subject::Container(name) if *owner == Owner::Container(name));
         let is_overwritten = |name: &str| {
-            let mut reached = deliveries.iter().filter(|one| one.server == at.server || plan::volume::is_shared(state, name));
+            let mut reached =
+                deliveries.iter().filter(|one| one.server == at.server || plan::storage::volume::is_shared(state, name));
             reached.any(|one| one.volumes.values().any(|own| own == name))
         };
         let slot = Slot { job: owner.name().as_str(), number: at.slot };

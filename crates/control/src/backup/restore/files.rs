@@ -18,8 +18,9 @@ use api::{
     error::sanitise_message,
 };
 use plan::backup::{
+    contents,
     job::{template, volumes},
-    path, survey,
+    path,
 };
 
 pub struct FileRestore {
@@ -105,5 +106,5 @@ fn holder(state: &ClusterState, subject: &Subject, volume: &str, origin: &Name) 
         _ if state.volumes.contains_key(volume) => Subject::Volume(volume.to_owned()),
         _ => return origin.clone(),
     };
-    survey::servers(state, &whose).unwrap_or_default().into_iter().next().unwrap_or_else(|| origin.clone())
+    contents::servers(state, &whose).unwrap_or_default().into_iter().next().unwrap_or_else(|| origin.clone())
 }

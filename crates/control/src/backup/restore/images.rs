@@ -9,14 +9,14 @@ use crate::{
 use api::{
     Result,
     backup::{Point, contents, session::Order},
+    cluster::store_key,
     image::ImageRecord,
-    key,
     spec::PodTemplate,
 };
-use plan::backup::survey;
+use plan::backup::contents as backup_contents;
 
 pub async fn restore(session: &mut Session<'_>, point: &Point, user: &str, template: &PodTemplate) -> Result<()> {
-    for digest in survey::digests(template).collect::<Vec<_>>() {
+    for digest in backup_contents::digests(template).collect::<Vec<_>>() {
         let state = session.job.cluster_state();
         let is_named = state.images.values().any(|image| image.digest == digest);
         let is_alive = |server| admit::container::check_server_alive(&state, server).is_ok();
@@ -26,7 +26,7 @@ pub async fn restore(session: &mut Session<'_>, point: &Point, user: &str, templ
         fetch(session, snapshot_of(point, &point.lead)?, vec![contents::image(&digest)]).await?;
         let name = format!("restored/{user}:{:.12}", digest.trim_start_matches("sha256:"));
         let image = ImageRecord { name, ..session.order(Order::Import(digest)).await? };
-        let key = format!("{}{}", key::IMAGES, image.name);
+        let key = format!("{}{}", store_key::IMAGES, image.name);
         change(&session.job.control, false, |cached| Decision::default().put(cached, key.clone(), &image)).await?;
     }
     Ok(())

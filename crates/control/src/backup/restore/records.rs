@@ -1,17 +1,17 @@
 //! Restores configs and secrets. One that exists with another value is overwritten only when it was named and `replace` is set.
 
 use super::source::Source;
-use crate::records;
 use crate::{
     Control,
     backup::{BackupContext, Completion, definitions},
     http::write::{Decision, change},
-    world::CachedState,
+    resource_records,
+    state_cache::CachedState,
 };
 use api::{
     ClusterState, Error, Name, Result,
-    event::ObjectKind,
-    noun::{Secret, Spec},
+    cluster::event::ObjectKind,
+    resource::{Secret, Spec},
     spec::PodTemplate,
 };
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl RecordRestore {
                 "{} exists with another value: overwrite it with --replace, or restore beside it with --as",
                 self.summary()
             ))),
-            _ => records::upsert(control, cached, &self.name, self.spec.clone()),
+            _ => resource_records::upsert(control, cached, &self.name, self.spec.clone()),
         }
     }
 
@@ -65,7 +65,7 @@ impl RecordRestore {
 
     /// Adds the record to a copy of the cluster, for the admission of what mounts it.
     pub fn add_to_state(&self, state: &mut ClusterState) -> Result<()> {
-        state.records.insert(Arc::new(records::next_version(None, &self.name, self.spec.redacted(), None)?));
+        state.records.insert(Arc::new(resource_records::next_version(None, &self.name, self.spec.redacted(), None)?));
         Ok(())
     }
 }

@@ -8,10 +8,10 @@ use api::{
         contents::{Contents, STATE, Workload},
         session::Task,
     },
-    noun::{Kind, Spec},
+    resource::{Kind, Spec},
     spec::ContainerSpec,
 };
-use plan::backup::gather::ServerContents;
+use plan::backup::consolidate::ServerContents;
 
 /// A restore point, and the subject that is taken from it.
 pub struct Source {

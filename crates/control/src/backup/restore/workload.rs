@@ -10,7 +10,7 @@ use crate::{
     backup::{BackupContext, Completion, instance, session::Session},
     clock,
     http::write::{Decision, change},
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     ClusterState, Error, Name, Result, Timestamp,
@@ -19,15 +19,15 @@ use api::{
         contents::{self, Contents, Workload},
         session::Order,
     },
-    key,
+    cluster::store_key,
     plan::Owner,
     spec::{ContainerSpec, JobSpec, PodTemplate, Power, Vip},
     view::JobRequest,
 };
 use plan::backup::{
-    copy,
+    contents as backup_contents,
     job::{Request, RestoredJob, VolumeRestore},
-    omitted, survey,
+    omitted, restored_container,
 };
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ impl WorkloadRestore {
             volume.as_ref().is_some_and(|name| contents.volumes.contains(name)) || source.container(contents).is_some()
         };
         let (origin, contents) = source.origin(&source.subject, has)?;
-        let mut holders = survey::servers(&state, &self.target).unwrap_or_default();
+        let mut holders = backup_contents::servers(&state, &self.target).unwrap_or_default();
         holders.sort_by_key(|holder| holder != origin);
         let server = asked.server.clone().or(holders.first().cloned()).unwrap_or_else(|| job.first_alive([origin.clone()]));
         let mut volumes = volume.zip(self.target.volume()).into_iter().collect();
@@ -96,14 +96,19 @@ impl WorkloadRestore {
             let name = asked.name.as_ref().filter(|name| **name != spec.name);
             let saved = workload.template.volumes().filter(|volume| contents.volumes.contains(*volume));
             volumes = saved
-                .map(|old| (old.to_owned(), name.map_or(old.to_owned(), |name| copy::copy_volume_name(name, old))))
+                .map(|old| (old.to_owned(), name.map_or(old.to_owned(), |name| restored_container::copy_volume_name(name, old))))
                 .collect();
             let is_saved = |volume: &str| contents.volumes.contains(volume);
             self.warnings = omitted::unsaved_data(&state, Owner::Container(&spec.name), &spec.template, is_saved);
             let subnet = state.servers.get(&server).map(|server| server.subnet).filter(|_| server == *origin);
             let address = spec.address.filter(|address| subnet.is_some_and(|subnet| subnet.contains(address)));
             let spec = match name {
-                Some(name) => copy::stopped_spec(name.clone(), copy::copy_template(&spec.template, name), &server, clock::now()),
+                Some(name) => restored_container::stopped_spec(
+                    name.clone(),
+                    restored_container::copy_template(&spec.template, name),
+                    &server,
+                    clock::now(),
+                ),
                 None => ContainerSpec {
                     power: Power::Off,
                     server: Some(server.clone()),
@@ -147,7 +152,7 @@ impl WorkloadRestore {
             volumes.values().try_for_each(|volume| self.check_volume(state, volume, server))?;
         }
         if let Subject::Db(name) = &self.target
-            && survey::database(state, name).is_some_and(|db| db.replica.is_some())
+            && backup_contents::database(state, name).is_some_and(|db| db.replica.is_some())
         {
             return Err(Error::conflict(format!(
                 "the replica of {name} cannot follow it back in time: remove the replica first"
@@ -239,7 +244,7 @@ impl WorkloadRestore {
         let base = if self.shares_name && state.containers.contains_key(&spec.name) {
             spec.name.to_string()
         } else {
-            format!("restored@{}", survey::digests(&spec.template).next().unwrap_or_default())
+            format!("restored@{}", backup_contents::digests(&spec.template).next().unwrap_or_default())
         };
         let is_free = |vip: &Vip| plan::virtual_address(&state, vip.clone(), &spec.template).is_ok();
         let request = JobRequest {
@@ -260,9 +265,9 @@ impl WorkloadRestore {
         let (name, now) = (&job.spec.name, clock::now());
         let spec = self.admit_job(cached.state.clone(), &job.spec, now)?;
         let plan = job.plan(cached.state.job_plans.get(name).map(AsRef::as_ref), now);
-        Decision::default().put(cached, key::for_name(key::JOBS, name), &spec)?.put(
+        Decision::default().put(cached, store_key::for_name(store_key::JOBS, name), &spec)?.put(
             cached,
-            key::for_name(key::JOB_PLANS, name),
+            store_key::for_name(store_key::JOB_PLANS, name),
             &plan,
         )
     }

@@ -1,11 +1,11 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
-use crate::{Control, http::write::Decision, records::upsert, world::CachedState};
-use api::name::database_volume;
+use crate::{Control, http::write::Decision, resource_records::upsert, state_cache::CachedState};
 use api::{
     ClusterState, Error, Name, Result,
-    app::AppRecord,
-    noun::{
+    cluster::app::AppRecord,
+    primitives::name::database_volume,
+    resource::{
         Acme, Db, Kind, Secret, Spec, Tls, Webserver,
         db::{Account, Engine},
     },
@@ -89,7 +89,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
         upgrades: Default::default(),
         history: Default::default(),
     };
-    one.record.volumes = [(volume, api::noun::db::DATA.to_owned())].into();
+    one.record.volumes = [(volume, api::resource::db::DATA.to_owned())].into();
     Some(db)
 }
 
@@ -103,7 +103,11 @@ impl Managed {
                 &spec.name,
                 Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() }.into(),
             ),
-            None => Decision::default().put(cached, api::key::for_name(api::key::CONTAINERS, &spec.name), spec),
+            None => Decision::default().put(
+                cached,
+                api::cluster::store_key::for_name(api::cluster::store_key::CONTAINERS, &spec.name),
+                spec,
+            ),
         }
     }
 }
@@ -147,7 +151,7 @@ impl Site {
         }
         (site.backend, site.acme) = (backend.clone(), self.acme.clone().or(site.acme.take()));
         if self.https && site.tls.is_none() && site.acme.is_none() {
-            let (certificate, key) = wire::site::self_signed(host)?;
+            let (certificate, key) = wire::certificates::site::self_signed(host)?;
             site.tls = Some(Tls { certificate: certificate.into(), key: secret(key) });
         }
         if self.https && !own.publish.contains(&port(443)) {

@@ -13,19 +13,21 @@ use super::{
 use crate::{
     Control, admit,
     clock::now,
-    commits::{self, Progress, Subject},
+    image_commit::{self, Progress, Subject},
+    state_cache::CachedState,
     volumes,
-    world::CachedState,
 };
 use api::{
     ClusterState, Error, InstanceId, Result,
+    cluster::{
+        server::Liveness,
+        store_key,
+        transfer::{Transfer, TransferRequest},
+    },
     image::ImageRecord,
-    key,
-    server::Liveness,
     spec::{ContainerSpec, Offers, Power},
-    transfer::{Transfer, TransferRequest},
     view::{ChangeSummary, CloneRequest},
-    volume::{order::Origin, request::NewVolume},
+    volume::{agent_request::Origin, request::NewVolume},
 };
 use axum::{
     Json,
@@ -58,7 +60,7 @@ pub async fn clone(
 ) -> Result<Response, ApiError> {
     wait_for_reports(&control).await;
     let state = state_with_liveness(&control).await;
-    let clone_plan = ClonePlan::new(&state, commits::resolve_subject(&state, &target.parse()?)?, request);
+    let clone_plan = ClonePlan::new(&state, image_commit::resolve_subject(&state, &target.parse()?)?, request);
     // What cannot be is refused before anything is read.
     let by_transfer = clone_plan.transfer(&control.cache.current())?.is_some();
     if !by_transfer {
@@ -81,12 +83,12 @@ impl ClonePlan {
         let mut template = subject.template.as_ref().clone();
         // A port of a server leads to one container: the one that was there first.
         template.publish.clear();
-        admit::attach::clear_addresses(&mut template);
+        admit::network_attach::clear_addresses(&mut template);
         let mut volumes = BTreeMap::new();
         for container in &mut template.containers {
-            let anonymous = plan::data::instance_volumes(state, &subject.name, &subject.server, container);
+            let anonymous = plan::storage::locality::instance_volumes(state, &subject.name, &subject.server, container);
             container.mounts = [anonymous, std::mem::take(&mut container.mounts)].concat();
-            let is_local = |source: &str| !source.starts_with('/') && !plan::volume::is_shared(state, source);
+            let is_local = |source: &str| !source.starts_with('/') && !plan::storage::volume::is_shared(state, source);
             for mount in container.mounts.iter_mut().filter(|mount| is_local(&mount.source)) {
                 let copy = admit::transfer::copy_name(&request.name, &mount.source);
                 volumes.insert(std::mem::replace(&mut mount.source, copy.clone()), copy);
@@ -112,7 +114,7 @@ impl ClonePlan {
     fn summary(&self, state: &ClusterState) -> Vec<String> {
         let first = format!("make container {} of {} as it stands", self.spec.name, self.subject.name);
         let copies = self.volumes.iter().map(|(original, copy)| format!("volume {original} is copied as {copy}"));
-        let warnings = plan::data::warnings::clone_container(state, &self.spec, &self.subject.server);
+        let warnings = plan::storage::locality::warnings::clone_container(state, &self.spec, &self.subject.server);
         std::iter::once(first).chain(copies).chain(warnings).collect()
     }
 
@@ -168,7 +170,7 @@ impl ClonePlan {
     /// Makes an image of the original and clones its volumes on its server. A failure deletes the copies again.
     async fn by_commit(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         let _coming = images::block_pruning(control).await;
-        let image = commits::commit_with_generated_name(control, &self.subject, self.request.pause, progress).await?;
+        let image = image_commit::commit_with_generated_name(control, &self.subject, self.request.pause, progress).await?;
         let mut copies = Vec::new();
         let mut outcome = self.copy_volumes(control, &mut copies).await;
         if outcome.is_ok() {
@@ -195,12 +197,12 @@ impl ClonePlan {
     }
 
     async fn store(&self, control: &Control, image: &ImageRecord) -> Result<()> {
-        let spec = ContainerSpec { template: commits::with_image(&self.spec.template, image), ..self.spec.clone() };
+        let spec = ContainerSpec { template: image_commit::with_image(&self.spec.template, image), ..self.spec.clone() };
         let made = change(control, false, |cached| {
             let spec = admit::container::create(&state_with_image(&cached.state, image), spec.clone(), now())?;
             let decision =
                 Decision::with_summary(format!("make container {}", spec.name)).put(cached, image_key(image), image)?;
-            decision.put(cached, key::for_name(key::CONTAINERS, &spec.name), &spec)
+            decision.put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), &spec)
         });
         made.await?;
         wait_until_planned(control, &spec.name).await;

@@ -11,17 +11,18 @@ use super::{
 };
 use crate::{
     Control, admit,
-    commits::{self, Progress, Subject},
-    settled, volumes,
-    world::CachedState,
+    image_commit::{self, Progress, Subject},
+    propagation,
+    state_cache::CachedState,
+    volumes,
 };
 use api::{
     Error, Name, Result, Target,
+    cluster::store_key,
     image::{EXPIRE_LABEL, ImageRecord, VOLUMES_LABEL},
-    key,
     spec::{ContainerSpec, Power},
     view::{ChangeSummary, CommitOrder, SnapshotRequest},
-    volume::{order::Snapshots, request::ContainerSchedule},
+    volume::{agent_request::Snapshots, request::ContainerSchedule},
 };
 use axum::{
     Json,
@@ -42,13 +43,13 @@ impl PendingSnapshot {
     pub fn admit(cached: &CachedState, target: &Target, request: &SnapshotRequest) -> Result<Self> {
         let (state, container) = (&cached.state, find_standalone(cached, target)?.name.clone());
         let name = admit::snapshot::choose_name(state, &container, request.name.as_deref())?;
-        let subject = commits::resolve_subject(state, target)?;
+        let subject = image_commit::resolve_subject(state, target)?;
         let volumes: BTreeSet<&str> = subject.template.volumes().filter(|_| request.volumes).collect();
         for volume in &volumes {
             let server = Some(&subject.server).filter(|_| !state.volumes.contains_key(*volume));
             admit::volume::snapshot_server(state, &admit::volume::find(state, volume, server)?)?;
         }
-        let mut order = commits::commit_order(&subject, Some(&name), request.pause);
+        let mut order = image_commit::commit_order(&subject, Some(&name), request.pause);
         order.change.labels.extend((!volumes.is_empty()).then(|| (VOLUMES_LABEL.to_owned(), Vec::from_iter(volumes).join(","))));
         order.change.labels.extend(request.expire.map(|kept| (EXPIRE_LABEL.to_owned(), kept.0.to_string())));
         Ok(Self { container, name, subject, order })
@@ -58,8 +59,8 @@ impl PendingSnapshot {
         let Self { container, name, subject, order } = self;
         let _coming = images::block_pruning(control).await;
         let image = ImageRecord {
-            name: commits::snapshot_name(container, name),
-            ..commits::commit(control, subject, order, progress).await?
+            name: image_commit::snapshot_name(container, name),
+            ..image_commit::commit(control, subject, order, progress).await?
         };
         let written = change(control, false, |cached| {
             admit::snapshot::choose_name(&cached.state, container, Some(name))?;
@@ -90,7 +91,7 @@ pub async fn delete_snapshot(control: &Control, image: &ImageRecord, query: DryR
 /// Stops a container and restores its volumes. It stays stopped, because its own files are still the newer ones.
 pub async fn restore_volumes(control: &Control, spec: &ContainerSpec, order: &Snapshots) -> Result<()> {
     let state = control.cache.current().state;
-    let server = commits::resolve_subject(&state, &spec.name.as_str().parse()?)?.server;
+    let server = image_commit::resolve_subject(&state, &spec.name.as_str().parse()?)?.server;
     if spec.remove_on_exit {
         return Err(Error::conflict(format!(
             "{} was started with --rm, so stopping it for the restore would remove it",
@@ -104,7 +105,7 @@ pub async fn restore_volumes(control: &Control, spec: &ContainerSpec, order: &Sn
         }
     }
     set_power(control, &spec.name, Power::Off).await?;
-    let restored = match settled::wait_until_applied(control).await.contains(&server) {
+    let restored = match propagation::wait_until_applied(control).await.contains(&server) {
         true => Err(Error::unreachable(format!("server {server} does not answer"))),
         false => volumes::call_agent(control, &server, "restore", order).await,
     };
@@ -119,7 +120,7 @@ async fn set_power(control: &Control, name: &Name, power: Power) -> Result<Chang
         let spec = find_standalone(cached, &name.as_str().parse()?)?;
         Decision::default().put(
             cached,
-            key::for_name(key::CONTAINERS, name),
+            store_key::for_name(store_key::CONTAINERS, name),
             &ContainerSpec { power, restarts: spec.restarts + 1, ..spec.as_ref().clone() },
         )
     };
@@ -146,7 +147,7 @@ pub async fn set_schedule(
     let target: Target = target.parse()?;
     let schedule = admit::volume::settings::schedule(plan.schedule, None, None)?;
     let changed = change(&control, query.dry_run, |cached| {
-        let key = key::for_name(key::SCHEDULES, &find_standalone(cached, &target)?.name);
+        let key = store_key::for_name(store_key::SCHEDULES, &find_standalone(cached, &target)?.name);
         let Some(schedule) = schedule else {
             return Ok(Decision::with_summary(format!("take no more snapshots of {target}")).delete(cached, key));
         };

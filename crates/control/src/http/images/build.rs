@@ -1,11 +1,14 @@
 //! Builds: the client's archive goes to the agent of a server, with the cluster's images told in its first member.
 
 use super::{PruneBlocker, StreamResult, block_pruning, store_record};
-use crate::{Control, agents::with_server_name, commits::Progress, proxy};
+use crate::{Control, agents::with_server_name, image_commit::Progress, proxy};
 use api::{
     ClusterState, Error, Kind, Name, Result,
-    build::{BLOCK, BuildRequest, REQUEST_MEMBER, encode_request_member, member_size, padding},
-    image::{ImageProgress, ImageRecord, normalise},
+    image::{
+        ImageProgress, ImageRecord,
+        build::{BLOCK, BuildRequest, REQUEST_MEMBER, encode_request_member, member_size, padding},
+        normalise,
+    },
     path,
 };
 use axum::{
@@ -52,14 +55,14 @@ where
     R: AsyncRead + Send + Unpin + 'static,
 {
     let name = normalise(&request.name)?;
-    api::validate::check(request.commands.validate())?;
+    api::spec::validate::check(request.commands.validate())?;
     let coming = block_pruning(control).await;
     let cached = control.cache.current();
     let server = proxy::choose_server(control, &cached.state, server)?.name.clone();
     let agent = proxy::agent(control, &cached.state, &server)?;
     request.images = runnable_images(&cached.state);
     request.registries = cached.registry;
-    let archive = Cursor::new(encode_request_member(&crate::stored::encode(&request)?)?).chain(files);
+    let archive = Cursor::new(encode_request_member(&crate::store_codec::encode(&request)?)?).chain(files);
     let target = format!("{}:build", path::IMAGES);
     let lines = agent.upload(Method::POST, &target, archive).await.map_err(|error| with_server_name(&server, error))?;
     Ok(RunningBuild { _prune_blocker: coming, name, server, lines })

@@ -4,11 +4,15 @@ use super::{JsonResult, Lines, start_on_agent};
 use crate::{
     Control, admit,
     http::write::{Decision, change},
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
-    Bytes, Error, Result, Timestamp, image::TRANSFERS_IN_PROGRESS, key, quantity::Span, registry::ManifestRecord,
-    spec::PodTemplate, view::Pruned,
+    Bytes, Error, Result, Timestamp,
+    cluster::store_key,
+    image::{TRANSFERS_IN_PROGRESS, registry::ManifestRecord},
+    primitives::quantity::Span,
+    spec::PodTemplate,
+    view::Pruned,
 };
 use axum::{
     Json,
@@ -139,7 +143,7 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
         all && !record.is_internal() && !in_use(cached, &record.digest) && admit::image::deletion_blocker(state, record).is_none()
     });
     for record in unused {
-        decision = decision.delete(cached, format!("{}{}", key::IMAGES, record.name));
+        decision = decision.delete(cached, format!("{}{}", store_key::IMAGES, record.name));
         decision.summary.push(format!("delete image {}", record.name));
         gone.insert(record.name.as_str());
     }
@@ -159,7 +163,7 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
         let fresh = record.pushed.after(UNTAGGED_RETENTION) > now;
         let digest = record.held.digest.as_str();
         if !needed.contains(digest) && !in_use(cached, digest) && (all || !fresh) {
-            decision = decision.delete(cached, format!("{}{name}", key::REGISTRY_MANIFESTS));
+            decision = decision.delete(cached, format!("{}{name}", store_key::REGISTRY_MANIFESTS));
             decision.summary.push(format!("delete manifest {name}"));
         }
     }

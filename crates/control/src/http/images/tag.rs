@@ -2,7 +2,7 @@
 
 use super::{Body, ChangeSummary, Decision, DryRun, ImageRecord, JsonResult, Path, State, change, normalise};
 use crate::{Control, admit};
-use api::{Error, Timestamp, key};
+use api::{Error, Timestamp, cluster::store_key};
 use axum::{Json, extract::Query};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -40,7 +40,7 @@ pub async fn tag(
         let record = ImageRecord { name: to.clone(), created: Timestamp(base::env::now_millis()), ..image.clone() };
         Decision::with_summary(format!("give image {} the name {to}", image.name)).put(
             cached,
-            format!("{}{to}", key::IMAGES),
+            format!("{}{to}", store_key::IMAGES),
             &record,
         )
     });

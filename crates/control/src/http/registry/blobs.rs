@@ -4,8 +4,8 @@ use super::{DIGEST, Reply, forward, own_agent, registry_error, request};
 use crate::{Control, proxy};
 use api::{
     Name,
+    image::registry::{Access, Code, OciError},
     path::{BLOBS, segment},
-    registry::{Access, Code, OciError},
 };
 use axum::{
     body::{Body, to_bytes},

@@ -1,9 +1,9 @@
 //! What there is: repositories, tags, and manifests about others.
 
-use super::{Reply, asked::Reference};
-use crate::world::CachedState;
-use api::{
-    image::ImageRecord,
+use super::{Reply, route::Reference};
+use crate::state_cache::CachedState;
+use api::image::{
+    ImageRecord,
     registry::{Code, HeldManifest, ManifestRecord, OciError, is_repository, is_tag},
 };
 use axum::{

@@ -1,19 +1,22 @@
 //! Manifests and tags. A tag is an image of the cluster under the name `repository:tag`.
 
-use super::{DIGEST, Reply, asked::Reference, blobs, lists, location_response, own_agent, registry_error};
+use super::{DIGEST, Reply, blobs, lists, location_response, own_agent, registry_error, route::Reference};
 use crate::{
     Control, admit,
     http::{
         images::remove_unused_content,
         write::{Decision, change},
     },
-    world::CachedState,
+    state_cache::CachedState,
 };
 use api::{
     Bytes, Timestamp,
-    image::{ImageConfig, ImageRecord},
-    key, path,
-    registry::{Code, HeldManifest, MANIFEST_MAX, ManifestRecord, OciError, Runnable},
+    cluster::store_key,
+    image::{
+        ImageConfig, ImageRecord,
+        registry::{Code, HeldManifest, MANIFEST_MAX, ManifestRecord, OciError, Runnable},
+    },
+    path,
 };
 use axum::{
     body::{Body, to_bytes},
@@ -106,11 +109,11 @@ async fn parse_agent_response(answer: Response) -> Result<HeldManifest, OciError
 /// The manifest is in the repository; the tag, if there is one, leads to it.
 fn record(cached: &CachedState, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
     let (held, now) = (&record.held, record.pushed);
-    let key = format!("{}{name}@{}", key::REGISTRY_MANIFESTS, held.digest);
+    let key = format!("{}{name}@{}", store_key::REGISTRY_MANIFESTS, held.digest);
     let mut decision = Decision::with_summary(format!("push {name}@{}", held.digest)).put(cached, key, record)?;
     if let Reference::Tag(tag) = reference {
         let image = image(format!("{name}:{tag}"), held, now);
-        decision = decision.put(cached, format!("{}{}", key::IMAGES, image.name), &image)?;
+        decision = decision.put(cached, format!("{}{}", store_key::IMAGES, image.name), &image)?;
     }
     Ok(decision)
 }
@@ -165,10 +168,10 @@ fn removal(cached: &CachedState, name: &str, reference: &Reference) -> api::Resu
         if let Some(user) = admit::image::deletion_blocker(&cached.state, record) {
             return Err(api::Error::conflict(format!("image {} is used by {user}", record.name)));
         }
-        decision = decision.delete(cached, format!("{}{}", key::IMAGES, record.name));
+        decision = decision.delete(cached, format!("{}{}", store_key::IMAGES, record.name));
     }
     if let Some(digest) = digest.filter(|digest| cached.manifests.contains_key(&format!("{name}@{digest}"))) {
-        decision = decision.delete(cached, format!("{}{name}@{digest}", key::REGISTRY_MANIFESTS));
+        decision = decision.delete(cached, format!("{}{name}@{digest}", store_key::REGISTRY_MANIFESTS));
     }
     Ok(Decision { unchanged: decision.writes.is_empty(), ..decision })
 }

@@ -17,13 +17,13 @@ use super::{
 use crate::{Control, agents::with_server_name, proxy, tokens::registry};
 use api::{
     Error,
-    access::TOKEN_PREFIX,
-    key, path,
-    registry::{
+    cluster::{access::TOKEN_PREFIX, store_key},
+    image::registry::{
         Access, Code, OciError, RegistrySettings, RegistryView,
-        asked::{self, RegistryRoute},
-        outside::{self, ExternalRegistry},
+        external::{self, ExternalRegistry},
+        route::{self, RegistryRoute},
     },
+    path,
     stream::CALLER_HEADER,
     view::{ChangeSummary, LoginRequest},
 };
@@ -111,7 +111,7 @@ fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Res
     let mut fresh = before.clone();
     fresh.anonymous_pull = request.anonymous_pull.unwrap_or(before.anonymous_pull);
     for (registry, way) in &request.outside {
-        let name = outside::canonical_name(registry)?;
+        let name = external::canonical_name(registry)?;
         match way {
             Some(way) => {
                 way.validate()?;
@@ -129,7 +129,7 @@ fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Res
 /// `POST /v1/registry/login`: whether a registry elsewhere takes a login
 async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Result<Response, ApiError> {
     let cached = control.cache.current();
-    let name = outside::canonical_name(&asked.registry)?.to_owned();
+    let name = external::canonical_name(&asked.registry)?.to_owned();
     let way = cached.registry.outside.get(&name).cloned().unwrap_or_default();
     asked.insecure |= way.insecure;
     asked.connection = way.connection();
@@ -149,7 +149,7 @@ async fn set(
         if fresh == cached.registry {
             return Ok(Decision::unchanged("registries need no change"));
         }
-        Decision::with_summary("change how registries are used").put(cached, key::REGISTRY_SETTINGS.to_owned(), &fresh)
+        Decision::with_summary("change how registries are used").put(cached, store_key::REGISTRY_SETTINGS.to_owned(), &fresh)
     });
     Ok(Json(changed.await?))
 }

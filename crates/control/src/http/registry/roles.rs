@@ -3,15 +3,15 @@
 //! All repositories share one content store, so a digest would open any blob. A token that is limited to some repositories therefore
 //! sees only the blobs that it has uploaded, and those that manifests in these repositories name.
 
-use super::{DIGEST, Reply, asked::RegistryRoute, blobs, manifests, registry_error, serve_one};
+use super::{DIGEST, Reply, blobs, manifests, registry_error, route::RegistryRoute, serve_one};
 use crate::{
     Control,
     access::{Actor, Verb},
-    tokens::uses::Bearer,
+    tokens::usage::Bearer,
 };
 use api::{
     ClusterState,
-    registry::{Access, Code, OciError},
+    image::registry::{Access, Code, OciError},
 };
 use axum::{
     extract::{Query, Request},

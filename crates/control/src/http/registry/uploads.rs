@@ -3,8 +3,8 @@
 use super::{Reply, blobs, forward, location_response, own_agent, request};
 use crate::Control;
 use api::{
+    image::registry::{Code, OciError},
     path::{UPLOADS, segment},
-    registry::{Code, OciError},
 };
 use axum::{
     extract::{Query, Request},
@@ -43,7 +43,7 @@ impl Upload<'_> {
 pub async fn start(control: &Control, name: &str, incoming: Request) -> Reply {
     let query = Query::<StartQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
     if let Some(mount) = query.mount {
-        let digest = super::asked::parse_digest(&mount)?;
+        let digest = super::route::parse_digest(&mount)?;
         // Whoever may push may read every repository, so it does not matter which one has it.
         if blobs::has_local_blob(control, &digest).await? {
             return Ok(location_response(StatusCode::CREATED, &format!("/v2/{name}/blobs/{digest}"), Some(&digest)));
@@ -81,7 +81,7 @@ pub async fn continue_upload(control: &Control, upload: Upload<'_>, incoming: Re
 }
 
 async fn finish(control: &Control, upload: Upload<'_>, digest: &str, incoming: Request) -> Reply {
-    let digest = super::asked::parse_digest(digest)?;
+    let digest = super::route::parse_digest(digest)?;
     let path = format!("{UPLOADS}/{}?digest={}", segment(upload.id), segment(&digest));
     let answer = forward(&own_agent(control)?, incoming, &path).await?;
     if !answer.status().is_success() {

@@ -9,13 +9,16 @@
 //! A copy skips `Stopping`. In no state may both the source and the target of a move run.
 
 use super::super::write::Decision;
-use crate::{admit::transfer as admit, view, world::CachedState};
+use crate::{admit::transfer as admit, state_cache::CachedState, view};
 use api::{
-    ClusterState, Error, Name, Result, Span, Timestamp, key,
+    ClusterState, Error, Name, Result, Span, Timestamp,
+    cluster::{
+        store_key,
+        transfer::{Activity, Transfer, TransferState as State},
+    },
     plan::{ContainerPlan, Lease, Placement},
     report::{Health, Phase},
     spec::{ContainerSpec, Power},
-    transfer::{Activity, Transfer, TransferState as State},
 };
 
 /// A transfer is given up when it has been interrupted so often.
@@ -26,31 +29,31 @@ const ENDED_MAX: usize = 50;
 fn enter_state(cached: &CachedState, transfer: &Transfer, state: State) -> Result<Decision> {
     let mut next = transfer.clone();
     next.view.state = state;
-    Decision::default().put(cached, format!("{}{}", key::TRANSFERS, next.view.id), &next)
+    Decision::default().put(cached, format!("{}{}", store_key::TRANSFERS, next.view.id), &next)
 }
 
 fn put_spec(cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
-    Decision::default().put(cached, key::for_name(key::CONTAINERS, &spec.name), spec)
+    Decision::default().put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), spec)
 }
 
 /// The planner writes the next instance id with every placement, so this keeps it from giving away the same id or address.
 fn reserve_instance_id(cached: &CachedState) -> Result<Decision> {
-    Decision::default().put(cached, key::NEXT_INSTANCE.to_owned(), &(cached.state.next_instance.max(1) + 1))
+    Decision::default().put(cached, store_key::NEXT_INSTANCE.to_owned(), &(cached.state.next_instance.max(1) + 1))
 }
 
 fn put_placement(cached: &CachedState, container: &ContainerSpec, placement: Placement) -> Result<Decision> {
     let plan = ContainerPlan { placement: Some(placement), waiting: Vec::new() };
     put_spec(cached, container)?.and(reserve_instance_id(cached)?).put(
         cached,
-        key::for_name(key::CONTAINER_PLANS, &container.name),
+        store_key::for_name(store_key::CONTAINER_PLANS, &container.name),
         &plan,
     )
 }
 
 fn delete_container(cached: &CachedState, name: &Name) -> Decision {
     Decision::default()
-        .delete(cached, key::for_name(key::CONTAINERS, name))
-        .delete(cached, key::for_name(key::CONTAINER_PLANS, name))
+        .delete(cached, store_key::for_name(store_key::CONTAINERS, name))
+        .delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, name))
 }
 
 /// Stores a transfer. The source is written too, so that a change which was decided before the lock is refused.
@@ -121,7 +124,7 @@ pub fn succeed(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
         let Some(at) = app.parts.iter().position(|part| part.container == transfer.view.container) else { continue };
         let mut app = app.as_ref().clone();
         app.parts[at].server = Some(transfer.view.to.clone());
-        decision = decision.put(cached, key::for_name(key::APPS, &app.name), &app)?;
+        decision = decision.put(cached, store_key::for_name(store_key::APPS, &app.name), &app)?;
     }
     Ok(decision)
 }
@@ -194,8 +197,8 @@ pub fn finish(cached: &CachedState, Transfer { mut view, .. }: Transfer) -> Resu
     view.state = if view.error.is_some() { State::Failed } else { State::Done };
     let mut older: Vec<_> = cached.ended_transfers.values().map(|ended| ended.id).collect();
     older.sort_unstable();
-    let forgotten = older.iter().rev().skip(ENDED_MAX - 1).map(|id| format!("{}{id}", key::ENDED_TRANSFERS));
-    let deleted = forgotten.chain([format!("{}{}", key::TRANSFERS, view.id)]);
+    let forgotten = older.iter().rev().skip(ENDED_MAX - 1).map(|id| format!("{}{id}", store_key::ENDED_TRANSFERS));
+    let deleted = forgotten.chain([format!("{}{}", store_key::TRANSFERS, view.id)]);
     let decision = deleted.fold(Decision::default(), |decision, key| decision.delete(cached, key));
-    decision.put(cached, format!("{}{}", key::ENDED_TRANSFERS, view.id), &view)
+    decision.put(cached, format!("{}{}", store_key::ENDED_TRANSFERS, view.id), &view)
 }

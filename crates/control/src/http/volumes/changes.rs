@@ -10,16 +10,16 @@ use super::{
 use crate::{
     Control,
     admit::volume as admit,
-    clock, settled,
+    clock, propagation,
+    state_cache::CachedState,
     volumes::{self, call_agent, diff_decision, failover, run_detached, state_with_volume, volume_key},
-    world::CachedState,
 };
 use api::{
     ClusterState, Error, Name, Result,
     view::{ChangeSummary, VolumeView},
     volume::{
         Storage, Volume,
-        order::{Create, Origin},
+        agent_request::{Create, Origin},
         request::{FailOver, MoveVolume, NewVolume, VolumeSettings},
     },
 };
@@ -111,7 +111,8 @@ pub async fn set(
         )?;
         let mut summary =
             vec![if decision.unchanged { format!("volume {name} needs no change") } else { format!("change volume {name}") }];
-        let users = plan::volume::mounting(&state, &name).filter(|_| before.replication.is_some() != next.replication.is_some());
+        let users =
+            plan::storage::volume::mounting(&state, &name).filter(|_| before.replication.is_some() != next.replication.is_some());
         summary.extend(users.map(|(owner, _)| format!("{} is restarted if it runs, because its lease changes", owner.name())));
         Ok(Decision { summary, ..decision })
     });
@@ -151,7 +152,7 @@ pub async fn start_move(
             .map_err(|error| admit::moves::misplaced_data_error(&state, &name).unwrap_or(error))?;
     }
     let changed = change(&control, query.dry_run, |cached| {
-        let (state, group) = (&cached.state, plan::volume::group(&cached.state, &name));
+        let (state, group) = (&cached.state, plan::storage::volume::group(&cached.state, &name));
         if state.volumes.get(&name).and_then(|volume| volume.moving.as_ref()).is_some_and(|moving| moving.to == *to) {
             return Ok(Decision::unchanged(format!("volume {name} is on its way to {to}")));
         }
@@ -160,8 +161,10 @@ pub async fn start_move(
         }
         let mut summary = vec![format!("move volume {name} to {to}")];
         summary.extend(group.iter().filter(|other| **other != name).map(|other| format!("volume {other} moves with it")));
-        summary.extend(plan::volume::users(state, &group).into_iter().map(|owner| format!("{} moves with it", owner.name())));
-        summary.extend(plan::data::warnings::move_volumes(state, &group));
+        summary.extend(
+            plan::storage::volume::users(state, &group).into_iter().map(|owner| format!("{} moves with it", owner.name())),
+        );
+        summary.extend(plan::storage::locality::warnings::move_volumes(state, &group));
         Ok(Decision { summary, ..diff_decision(&control, cached, &admit::moves::start(state, &name, &asked, clock::now())?)? })
     });
     Ok(Json(changed.await?))
@@ -252,7 +255,7 @@ pub async fn delete(control: &Control, name: &str, server: Option<&Name>, dry_ru
             })
         };
         change(control, false, |cached| Decision::default().put(cached, volume_key(name), &marked(cached)?)).await?;
-        settled::wait_until_applied(control).await;
+        propagation::wait_until_applied(control).await;
     }
     for server in &places {
         call_agent::<()>(control, server, "destroy", &create_order(&volume)).await?;

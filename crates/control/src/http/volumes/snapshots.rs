@@ -12,7 +12,7 @@ use api::{
     view::{ChangeSummary, VolumeView},
     volume::{
         VolumeSnapshot,
-        order::{Origin, Snapshots},
+        agent_request::{Origin, Snapshots},
         request::{CloneVolume, NewVolume, NewVolumeSnapshot},
     },
 };

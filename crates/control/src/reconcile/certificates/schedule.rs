@@ -2,13 +2,13 @@
 
 use api::{
     Span, Timestamp,
-    noun::{
+    resource::{
         Acme, Tls,
-        https::{Issued, RenewalWindow},
+        frontend::https::{Issued, RenewalWindow},
     },
 };
 use std::collections::BTreeMap;
-use wire::acme::{Failure, RenewalInfo};
+use wire::certificates::acme::{Failure, RenewalInfo};
 
 /// The first pause after a failed order. Let's Encrypt allows five failures an hour.
 const FIRST_ORDER_PAUSE: Span = Span::seconds(120);
@@ -31,7 +31,7 @@ fn backoff(first: Span, repetitions: u32) -> Span {
 pub fn record_certificate(issued: &mut Issued, tls: &Tls, now: Timestamp) {
     let was_early = issued.received.is_some_and(|received| now.since(received) < DAY);
     issued.early_renewals = if was_early { issued.early_renewals.saturating_add(1) } else { 0 };
-    (issued.tls, issued.expires) = (Some(tls.clone()), wire::site::expiry(&tls.certificate));
+    (issued.tls, issued.expires) = (Some(tls.clone()), wire::certificates::site::expiry(&tls.certificate));
     (issued.received, issued.window, issued.failures, issued.error) = (Some(now), None, 0, None);
     // By a clock that is far ahead, every certificate has expired when it comes.
     let life = issued.expires.map(|end| end.since(now).0).filter(|life| *life > 0);
@@ -100,7 +100,7 @@ impl Checks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::{Error, noun::Secret};
+    use api::{Error, resource::Secret};
 
     const fn day(number: u64) -> Timestamp {
         Timestamp((20_000 + number) * DAY.0)
@@ -112,7 +112,7 @@ mod tests {
     }
 
     fn tls() -> Tls {
-        Tls { certificate: wire::site::self_signed("a.example").unwrap().0.into(), key: Secret::default() }
+        Tls { certificate: wire::certificates::site::self_signed("a.example").unwrap().0.into(), key: Secret::default() }
     }
 
     fn failure(retry_after: Option<Span>) -> Failure {

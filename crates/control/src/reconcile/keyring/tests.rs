@@ -1,8 +1,8 @@
 //! Rotations that are cut off before and after each of their commits, and writers that race with them.
 
 use super::*;
-use crate::{http::sample, stored::encode};
-use api::noun::{Secret, Tls, https::Issued};
+use crate::{http::sample, store_codec::encode};
+use api::resource::{Secret, Tls, frontend::https::Issued};
 use serde_json::{Value, json};
 use std::{
     path::Path,
@@ -68,7 +68,7 @@ async fn cluster(file: &Path, secrets: usize) -> Control {
         .put("noun/webserver/nginx", site.to_string())
         .put("acme/issued/b.example", encode(&Issued { tls: Some(tls()), ..Issued::default() }).unwrap())
         .put("acme/account/0a", encode(&key.seal(VALUE)).unwrap());
-    serde_json::from_value::<api::noun::Record>(site).unwrap();
+    serde_json::from_value::<api::resource::Record>(site).unwrap();
     for name in (0..secrets).map(|number| format!("s{number}")) {
         let mut record = secret(&name, &key);
         record["history"] = json!([secret(&name, &key)]);

@@ -1,11 +1,12 @@
 //! Removes the side of a transfer that is not needed any more. This waits for a server until it answers or leaves the cluster.
 
 use super::{Task, is_responsive};
-use crate::{http::transfers::steps, settled};
+use crate::{http::transfers::steps, propagation};
 use api::{
-    ClusterState, Error, InstanceId, Kind, Name, Result, path,
+    ClusterState, Error, InstanceId, Kind, Name, Result,
+    cluster::transfer::{Transfer, TransferState as State, TransferView},
+    path,
     spec::ContainerSpec,
-    transfer::{Transfer, TransferState as State, TransferView},
 };
 use axum::http::Method;
 use std::time::Duration;
@@ -20,7 +21,7 @@ impl Task {
         let to = &transfer.view.to;
         // Only a report on the latest assignment proves that no order to start is still on its way.
         if self.wait_for_server(to).await.is_ok()
-            && (settled::wait_until_applied(&self.control).await.contains(to)
+            && (propagation::wait_until_applied(&self.control).await.contains(to)
                 || !is_responsive(&self.control.cache.current().state, to))
         {
             return Err(Error::unreachable(format!("server {to} has not confirmed its assignment")));
@@ -87,7 +88,7 @@ impl Task {
         };
         let _ = timeout(
             REPORT_TIMEOUT,
-            self.wait_until(|now| !plan::volume::local(now, &spec.template).any(|volume| lists(now, volume))),
+            self.wait_until(|now| !plan::storage::volume::local(now, &spec.template).any(|volume| lists(now, volume))),
         )
         .await;
     }

@@ -5,12 +5,13 @@ use crate::{
     agents, clock,
     http::transfers::steps,
     proxy,
-    reconcile::copies,
-    relay::{Relay, Side},
+    reconcile::image_replication,
+    sync_relay::{Relay, Side},
 };
 use api::{
-    Error, Kind, Name, Result, path,
-    transfer::{InstanceFiles, Transfer, TransferState as State, TransferView},
+    Error, Kind, Name, Result,
+    cluster::transfer::{InstanceFiles, Transfer, TransferState as State, TransferView},
+    path,
 };
 use plan::ImageCopy;
 use std::time::Duration;
@@ -77,7 +78,9 @@ impl Task {
             let Some(digest) = container.image.digest.clone().filter(is_missing) else { continue };
             let copy = ImageCopy { image: container.image.name.clone(), digest, server: server.clone() };
             // It is tried again: the server that gave the layers may have gone away.
-            copies::copy_image(&self.control, &state, &copy).await.map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
+            image_replication::copy_image(&self.control, &state, &copy)
+                .await
+                .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
         }
         Ok(())
     }

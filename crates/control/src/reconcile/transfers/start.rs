@@ -3,9 +3,10 @@
 use super::Task;
 use crate::{clock, http::transfers::steps};
 use api::{
-    Error, Result, Span, Timestamp, path,
+    Error, Result, Span, Timestamp,
+    cluster::transfer::{Transfer, TransferState as State, TransferView},
+    path,
     spec::Power,
-    transfer::{Transfer, TransferState as State, TransferView},
 };
 use axum::http::Method;
 use tokio::time::timeout;

@@ -7,19 +7,20 @@ use crate::{
     clock,
     http::write::change,
     proxy,
-    reconcile::copies,
+    reconcile::image_replication,
     volumes::{self, inspect, moves_with},
 };
 use api::{
-    ClusterState, Error, Kind, Name, Result, path,
-    transfer::{InstanceFiles, TransferProgress},
+    ClusterState, Error, Kind, Name, Result,
+    cluster::transfer::{InstanceFiles, TransferProgress},
+    path,
     volume::{
         Move, Volume,
-        order::{Epochs, Snapshots, SyncPayload, SyncRequest},
+        agent_request::{Epochs, Snapshots, SyncPayload, SyncRequest},
     },
 };
 use axum::http::Method;
-use plan::{ImageCopy, volume::Group};
+use plan::{ImageCopy, storage::volume::Group};
 use std::time::Duration;
 
 /// Longest wait for a server that only tidies up.
@@ -127,12 +128,12 @@ impl Attempt<'_> {
     async fn copy_images(&self) -> Result<()> {
         let (state, server) = (self.task.cluster_state(), &self.moving.to);
         let is_missing = |digest: &String| state.reports.get(server).is_none_or(|report| !report.images.contains(digest));
-        let templates = self.epochs.keys().flat_map(|name| plan::volume::mounting(&state, name));
+        let templates = self.epochs.keys().flat_map(|name| plan::storage::volume::mounting(&state, name));
         let images: Vec<_> = templates.flat_map(|(_, template)| &template.containers).map(|one| one.image.clone()).collect();
         for image in images {
             let Some(digest) = image.digest.filter(is_missing) else { continue };
             let copy = ImageCopy { image: image.name, digest, server: server.clone() };
-            copies::copy_image(&self.task.control, &state, &copy)
+            image_replication::copy_image(&self.task.control, &state, &copy)
                 .await
                 .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
         }
@@ -141,7 +142,9 @@ impl Attempt<'_> {
 
     fn state_after_move(&self, state: &ClusterState) -> Result<ClusterState> {
         let (group, to): (Group, _) = (self.epochs.keys().cloned().collect(), &self.moving.to);
-        if let Some(other) = group.iter().flat_map(|name| plan::volume::group(state, name)).find(|name| !group.contains(name)) {
+        if let Some(other) =
+            group.iter().flat_map(|name| plan::storage::volume::group(state, name)).find(|name| !group.contains(name))
+        {
             return Err(Error::conflict(format!("a new container mounts it together with volume {other}: move it again")));
         }
         let again = |error: Error| Error { kind: Kind::Unreachable, ..error };

@@ -2,9 +2,10 @@
 
 use super::{TIMEOUT, exec};
 use lab::{
-    Lab, OUTSIDE, RootFs, eventually,
-    frames::{Link, Station, arp, frame, ipv4},
-    line::words,
+    Lab, OUTSIDE, RootFs,
+    command_line::words,
+    eventually,
+    network::frames::{Link, Station, arp, frame, ipv4},
 };
 use std::net::Ipv4Addr;
 

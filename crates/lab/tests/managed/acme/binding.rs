@@ -3,7 +3,7 @@
 
 use super::Pebble;
 use crate::{TIMEOUT, balancers::external_address, cluster, curl, file, ok, start_backend, words};
-use api::noun::https::CertificateView;
+use api::resource::frontend::https::CertificateView;
 use lab::{Background, Lab, OUTSIDE, TestCommand, eventually, unpack_debs};
 use std::fs;
 

@@ -2,7 +2,7 @@
 
 use super::{IDLE, assert_prints, build, read_marks, write_marks};
 use crate::{TIMEOUT, fails, ok, script};
-use lab::{Lab, eventually, line::words};
+use lab::{Lab, command_line::words, eventually};
 
 #[test]
 fn an_instance_keeps_every_kind_of_data() {

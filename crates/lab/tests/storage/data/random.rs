@@ -3,7 +3,7 @@
 
 use super::{IDLE, build, read_marks, write_marks};
 use crate::{ok, script};
-use lab::{Lab, Output, Rng, line::words};
+use lab::{Lab, Output, Rng, command_line::words};
 use std::{collections::BTreeMap, fs};
 
 /// The directories with data: a named volume, `-v /path`, the image's `VOLUME`, and a directory of the server.

@@ -2,7 +2,7 @@
 
 use super::{POOLS, cluster, daemons, health, is_healthy, part, parts, run_on, wait_for_health};
 use crate::{TIMEOUT, fails, ok, script, words};
-use api::noun::health::StorageState;
+use api::volume::shared_health::StorageState;
 use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
 use std::{collections::BTreeSet, fs, time::Duration};

@@ -4,7 +4,10 @@
 //! would also let the user capture all of the container's traffic, so the exec helper opens only ICMP sockets on the command's behalf,
 //! through seccomp's user notifications (seccomp_unotify(2)).
 
-use crate::{process, seccomp, sys};
+use crate::{
+    security::seccomp,
+    sys::{self, procfs},
+};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::{
     fs, io,
@@ -36,7 +39,7 @@ impl Drop for Broker {
 /// Starts a command that will enter the container whose first process is `init`. There is no broker if root in the container lacks
 /// `CAP_NET_RAW`, or if the kernel refuses the filter.
 pub fn spawn(command: &mut Command, init: i32) -> io::Result<(Child, Option<Broker>)> {
-    let bounding_set = process::status_field(init, "CapBnd:").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+    let bounding_set = procfs::status_field(init, "CapBnd:").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
     if bounding_set.is_none_or(|mask| mask >> NET_RAW & 1 == 0) {
         return Ok((command.spawn()?, None));
     }

@@ -1,7 +1,7 @@
 //! Volfiles: the stacks of translators that GlusterFS's programs run. Pure.
 
 use crate::shared::context::{Context, joined};
-use api::noun::{
+use api::resource::{
     Pool,
     pool::{Part, REPLICA_SET_SIZE},
 };

@@ -1,14 +1,11 @@
 //! Converts a dump on this machine, and streams the resulting script into its instance.
 
 use super::Database;
-use crate::{
-    command::{self, noun, stream},
-    say,
-};
+use crate::{command::exec_attach, input::read_error, output::message, resource};
 use api::{
     Bytes, Error, Result,
-    chain::control_command,
-    noun::{Db, Kind, db::Engine},
+    network::request_chain::control_command,
+    resource::{Db, Kind, db::Engine},
 };
 use base::supervise::Scope;
 use sqldump::{InstanceFacts, Options, Target};
@@ -24,7 +21,7 @@ use std::{
 };
 use tokio::io;
 use tokio_util::io::SyncIoBridge;
-use wire::exec::{self, CommandExit};
+use wire::framing::exec::{self, CommandExit};
 
 /// Bytes of the script that may wait between the conversion and the connection.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -55,7 +52,7 @@ impl Input {
             return Err(Error::usage(format!("{file} is a directory"))
                 .hint("turn a directory of pg_dump into SQL with pg_restore --create --file dump.sql, and restore that file"));
         }
-        File::open(file).map(Self::new).map_err(|error| command::read_error(file, &error))
+        File::open(file).map(Self::new).map_err(|error| read_error(file, &error))
     }
 }
 
@@ -77,8 +74,10 @@ impl Database<'_> {
     /// Runs SQL as the administrator, outside any database, and returns its rows. `failure` is the message if it fails.
     pub async fn query(&self, sql: &str, failure: &str) -> Result<String> {
         let bare_rows = if self.engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
-        let (stream, mut rows) =
-            (stream::open_exec_stream(self.client, self.instance, control_command(&["shell", bare_rows])).await?, Vec::new());
+        let (stream, mut rows) = (
+            exec_attach::open_exec_stream(self.client, self.instance, control_command(&["shell", bare_rows])).await?,
+            Vec::new(),
+        );
         exec::run(stream, sql.as_bytes(), &mut rows).await?.success_or(Error::failed(failure))?;
         Ok(String::from_utf8_lossy(&rows).into_owned())
     }
@@ -90,7 +89,7 @@ impl Database<'_> {
     }
 
     pub(super) async fn restore(&self, input: Input, options: Options) -> Result<()> {
-        say::note("  loading the backup into a scratch database first");
+        message::note("  loading the backup into a scratch database first");
         let is_trusted = options.trusted;
         let LoadResult { ended, notes } = self.load("restore", input, options).await?;
         let mut failure = Error::failed("the backup cannot be restored");
@@ -99,9 +98,9 @@ impl Database<'_> {
         }
         let warnings = ended.stderr.clone();
         ended.success_or(failure)?;
-        notes.iter().for_each(|note| say::note(&format!("  {note}")));
-        warnings.lines().for_each(say::note);
-        say::done(&format!("{} of {} is restored", self.name, self.instance));
+        notes.iter().for_each(|note| message::note(&format!("  {note}")));
+        warnings.lines().for_each(message::note);
+        message::done(&format!("{} of {} is restored", self.name, self.instance));
         Ok(())
     }
 
@@ -117,7 +116,7 @@ impl Database<'_> {
     }
 
     async fn target(&self, options: Options) -> Result<Target> {
-        let (_, spec): (_, Db) = noun::get(self.client, Kind::Db, self.instance).await?;
+        let (_, spec): (_, Db) = resource::get(self.client, Kind::Db, self.instance).await?;
         let users = spec.users.into_iter().filter(|(_, account)| account.databases.contains(&self.name));
         Ok(Target {
             engine: self.engine,
@@ -133,7 +132,8 @@ impl Database<'_> {
     async fn load(&self, verb: &str, input: Input, options: Options) -> Result<LoadResult> {
         let target = self.target(options).await?;
         let stream =
-            stream::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name, &target.nonce])).await?;
+            exec_attach::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name, &target.nonce]))
+                .await?;
         let ((reader, writer), count) = (io::duplex(BUFFER_BYTES), Arc::clone(&input.count));
         let mut script = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(writer));
         let converting = Scope::blocking(move || sqldump::convert(input, &mut script, &target));
@@ -163,7 +163,7 @@ async fn show_progress(count: &AtomicU64) -> Infallible {
     let started = base::env::timer();
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
-        say::note(&format!(
+        message::note(&format!(
             "  {} read, still working after {} s",
             Bytes(count.load(Ordering::Relaxed)),
             started.elapsed().as_secs()

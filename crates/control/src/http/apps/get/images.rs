@@ -3,17 +3,19 @@
 use super::ProgressSender;
 use crate::{
     Control, admit,
-    commits::Progress,
     http::{
         images::{self, PROGRESS_BUFFER, build, stream_task},
         write::DryRun,
     },
+    image_commit::Progress,
 };
 use api::{
     Error, Name, Result,
-    app::{AppImageRequest, GetProgress, Origin},
-    build::{BuildRequest, CONTEXT, Secret},
-    image::{ImageProgress, ImageRecord},
+    cluster::app::{AppImageRequest, GetProgress, Origin},
+    image::{
+        ImageProgress, ImageRecord,
+        build::{BuildRequest, CONTEXT, Secret},
+    },
     view::{BootstrapRequest, Login, PullRequest},
 };
 use axum::{extract::State, response::Response};

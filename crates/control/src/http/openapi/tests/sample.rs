@@ -1,7 +1,10 @@
 //! A small cluster with one of everything, and a control plane that has it in mind.
 
-use crate::{Control, agents::Agents, leader, mirror, world::CachedState};
-use api::{Name, event::ObjectKind, key};
+use crate::{Control, agents::Agents, cache_sync, leader, state_cache::CachedState};
+use api::{
+    Name,
+    cluster::{event::ObjectKind, store_key},
+};
 use base::supervise::{Scope, Signal};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -98,19 +101,19 @@ fn store_entries() -> Vec<(String, Value)> {
         json!({"name": "c1", "template": template(), "power": "frozen", "created": 4, "server": "s1", "address": "10.0.1.4"});
     let waiting = json!({"name": "c2", "template": template(), "power": "off", "created": 4});
     vec![
-        (key::CLUSTER.to_owned(), cluster),
-        (format!("{}s1", key::SERVERS), server(1)),
-        (format!("{}s2", key::SERVERS), server(2)),
-        (format!("{}web:latest", key::IMAGES), image),
-        (format!("{}web", key::JOBS), job),
-        (format!("{}web", key::JOB_PLANS), plan),
-        (format!("{}c1", key::CONTAINERS), lone),
-        (format!("{}c1", key::CONTAINER_PLANS), json!({"placement": placement((0xad, 0, "10.0.1.4"), 0)})),
-        (format!("{}c2", key::CONTAINERS), waiting),
-        (format!("{}c2", key::CONTAINER_PLANS), json!({"placement": null, "waiting": ["no server fits"]})),
-        (format!("{}{}", key::TOKENS, "0f".repeat(32)), json!({"expires": 10, "uses_left": 2})),
-        (format!("{}blog", key::APPS), app()),
-        (key::NEXT_INSTANCE.to_owned(), json!(300)),
+        (store_key::CLUSTER.to_owned(), cluster),
+        (format!("{}s1", store_key::SERVERS), server(1)),
+        (format!("{}s2", store_key::SERVERS), server(2)),
+        (format!("{}web:latest", store_key::IMAGES), image),
+        (format!("{}web", store_key::JOBS), job),
+        (format!("{}web", store_key::JOB_PLANS), plan),
+        (format!("{}c1", store_key::CONTAINERS), lone),
+        (format!("{}c1", store_key::CONTAINER_PLANS), json!({"placement": placement((0xad, 0, "10.0.1.4"), 0)})),
+        (format!("{}c2", store_key::CONTAINERS), waiting),
+        (format!("{}c2", store_key::CONTAINER_PLANS), json!({"placement": null, "waiting": ["no server fits"]})),
+        (format!("{}{}", store_key::TOKENS, "0f".repeat(32)), json!({"expires": 10, "uses_left": 2})),
+        (format!("{}blog", store_key::APPS), app()),
+        (store_key::NEXT_INSTANCE.to_owned(), json!(300)),
     ]
 }
 
@@ -139,7 +142,7 @@ pub async fn control() -> Control {
         leader: leader::claim(&*memory, &name("s1")).await.unwrap(),
         store: memory,
         cache: Arc::default(),
-        secrets: wire::seal::SealKey::random().into(),
+        secrets: wire::encryption::SealKey::random().into(),
         events: Arc::new(crate::events::Events::open(std::path::Path::new("none"))),
         agents: Arc::new(Agents::new(identity)),
         heartbeats: Arc::default(),
@@ -163,7 +166,7 @@ pub async fn control() -> Control {
     let put = |(key, value): (String, Value)| Write::Put { key, value: value.to_string().into() };
     let writes = store_entries().into_iter().map(put).collect();
     control.store.commit(Commit { guards: Vec::new(), writes }).await.unwrap();
-    mirror::start(&control).await.unwrap();
+    cache_sync::start(&control).await.unwrap();
     control.cache.update(add_reports);
     control.events.record(ObjectKind::Server, "s1", "joined");
     control
@@ -177,6 +180,6 @@ fn add_reports(cached: &mut CachedState) {
         cached.state.reports.insert(report.server.clone(), Arc::new(report));
     }
     for server in ["s1", "s2"] {
-        cached.state.liveness.insert(name(server), api::server::Liveness::Alive);
+        cached.state.liveness.insert(name(server), api::cluster::server::Liveness::Alive);
     }
 }

@@ -1,0 +1,215 @@
+//! This server's side of a backup session. A worker process touches repositories and shares, so one that hangs blocks no thread of the agent.
+
+mod capture;
+mod hooks;
+mod worker;
+
+use crate::{
+    engine::context::AgentContext,
+    files::unstarted_container,
+    pod::{action, exec},
+    volumes,
+};
+use api::{
+    Error, InstanceId, Result, Timestamp,
+    backup::{
+        Subject, contents,
+        session::{Access, DATA, Order, Reply, Task},
+    },
+    image::{ImageRecord, LocalImage},
+    view::ArchiveFormat,
+    volume::Storage,
+};
+use axum::{extract::State, response::Response};
+use base::supervise::Scope;
+use http::request::Parts;
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use wire::{
+    framing::json_channel::{self, Incoming, Outgoing},
+    server::{ApiError, Body},
+};
+use worker::Worker;
+
+/// Holds the scratch directories, below the state directory.
+const BACKUPS_DIR: &str = "backups";
+/// Longest wait for the assignment of a new instance.
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Tries to remove a scratch directory, a second apart. An interrupted restic may still write to it.
+const REMOVE_ATTEMPTS: u32 = 30;
+
+/// `POST /v1/backups:session`
+pub async fn session(
+    State(ctx): State<Arc<AgentContext>>,
+    parts: Parts,
+    Body(access): Body<Access>,
+) -> Result<Response, ApiError> {
+    let directory = ctx.state_dir.join(BACKUPS_DIR).join(format!("{:016x}", base::env::seed()));
+    let worker = Worker::start(&directory, &access).await?;
+    let (response, stream) = wire::server::upgrade(parts);
+    ctx.scope.clone().job(async move {
+        // The connection stays open until all is cleaned up, so the manager can wait for that.
+        let mut halves = stream.await.map(json_channel::split);
+        if let Ok((orders, replies)) = &mut halves {
+            let ended = Session { ctx: &ctx, directory: &directory, worker, replies }.serve(orders).await;
+            tracing::debug!(?ended, "a backup session ended");
+        }
+        clean_up(&ctx, &directory).await;
+    });
+    Ok(response)
+}
+
+/// Cleans up after the sessions of an earlier agent.
+pub fn recover(ctx: &Arc<AgentContext>) {
+    for left in fs::read_dir(ctx.state_dir.join(BACKUPS_DIR)).into_iter().flatten().flatten() {
+        let own = Arc::clone(ctx);
+        ctx.scope.job(async move { clean_up(&own, &left.path()).await });
+    }
+}
+
+async fn clean_up(ctx: &Arc<AgentContext>, directory: &Path) {
+    if let Err(error) = hooks::run_after(ctx, directory).await {
+        tracing::warn!(%error, "after an interrupted backup");
+    }
+    for _ in 0..REMOVE_ATTEMPTS {
+        match tokio::fs::remove_dir_all(directory).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => tokio::time::sleep(Duration::from_secs(1)).await,
+            _ => return,
+        }
+    }
+    tracing::warn!(directory = %directory.display(), "a scratch directory stays until the agent's next start");
+}
+
+struct Session<'a> {
+    ctx: &'a Arc<AgentContext>,
+    directory: &'a Path,
+    worker: Worker,
+    replies: &'a mut Outgoing,
+}
+
+impl Session<'_> {
+    async fn serve(mut self, orders: &mut Incoming) -> Result<()> {
+        loop {
+            let order = orders.receive().await?;
+            let result = tokio::select! {
+                result = self.execute(order) => result,
+                gone = orders.receive() => return gone,
+            };
+            self.replies.send(&Reply::Done(result)).await?;
+        }
+    }
+
+    async fn execute(&mut self, order: Order) -> Result<Value> {
+        let archive = |digest: &str| self.directory.join(DATA).join(contents::image(digest));
+        match order {
+            Order::Task(task) => return self.run_task(task).await,
+            Order::Capture(capture) => capture::run(self, capture).await?,
+            Order::Identity => {
+                let identity = Path::new(api::path::STATE_DIR).join("identity");
+                self.run_task(Task::Copy([(contents::IDENTITY.to_owned(), identity)].into())).await?;
+            }
+            Order::Export(digest) => {
+                let to = archive(&digest);
+                blocking(self.ctx, move |ctx| export(ctx, &digest, &to)).await?;
+            }
+            Order::Import(digest) => {
+                let from = archive(&digest);
+                return serde_json::to_value(blocking(self.ctx, move |ctx| import(ctx, digest, &from)).await?).map_err(failed);
+            }
+            Order::InstallVolume { from, to, storage } => self.install_volume(from, to, storage).await?,
+            Order::InstallFiles { from, to } => self.install_files(&from, to).await?,
+            Order::Merge { files, to, storage } => {
+                let to = attach_volume(self.ctx, to, storage).await?;
+                return self.run_task(Task::Merge { files, to }).await;
+            }
+        }
+        Ok(Value::Null)
+    }
+
+    async fn run_task(&mut self, task: Task) -> Result<Value> {
+        self.worker.run_task(&task, self.replies).await
+    }
+
+    async fn install_volume(&mut self, from: String, name: String, storage: Option<Storage>) -> Result<()> {
+        let item = contents::volume(&from);
+        Subject::Volume(from).check()?;
+        if storage.as_ref().is_some_and(|storage| storage.driver.capabilities().shared) {
+            let to = attach_volume(self.ctx, name, storage).await?;
+            return self.run_task(Task::Install { item, to, replace: true }).await.map(drop);
+        }
+        let from = self.directory.join(DATA).join(item);
+        blocking(self.ctx, move |ctx| volumes::backup::install(ctx, &name, storage, &from)).await
+    }
+
+    async fn install_files(&mut self, from: &str, id: InstanceId) -> Result<()> {
+        if !self.ctx.wait_for_instance(id, ASSIGNMENT_TIMEOUT).await {
+            return Err(exec::instance_not_found(id));
+        }
+        for (item, to) in own_files(self.ctx, id, from)? {
+            self.run_task(Task::Install { item, to, replace: false }).await?;
+        }
+        blocking(self.ctx, move |ctx| unstarted_container::ensure_files(ctx, id)).await
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> Error {
+    Error::failed(error.to_string())
+}
+
+async fn blocking<T: Send + 'static>(
+    ctx: &Arc<AgentContext>,
+    work: impl FnOnce(&Arc<AgentContext>) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let ctx = Arc::clone(ctx);
+    Scope::blocking(move || work(&ctx)).await.map_err(Error::failed)?
+}
+
+/// Where the data of a volume is.
+async fn attach_volume(ctx: &Arc<AgentContext>, name: String, storage: Option<Storage>) -> Result<PathBuf> {
+    blocking(ctx, move |ctx| volumes::backup::attach(ctx, &name, storage)).await
+}
+
+/// What the runtime keeps of an instance, by its place in a snapshot.
+fn own_files(ctx: &AgentContext, id: InstanceId, name: &str) -> Result<BTreeMap<String, PathBuf>> {
+    let members =
+        ctx.lock().desired(id).map(|told| told.template.containers.clone()).ok_or_else(|| exec::instance_not_found(id))?;
+    let mut all = BTreeMap::new();
+    for member in members {
+        let runtime = ctx.runtime(member.kind).ok_or_else(|| failed(action::runtime_unavailable(ctx, member.kind)))?;
+        let own = runtime.own_files(id, &member.name).into_iter();
+        all.extend(own.map(|(label, path)| (contents::own_files(name, &member.name, label), path)));
+    }
+    Ok(all)
+}
+
+fn export(ctx: &Arc<AgentContext>, digest: &str, to: &Path) -> Result<()> {
+    let _content = ctx.content.blocking_read();
+    let assignment = ctx.lock().assignment.clone().ok_or_else(|| Error::conflict("this server has no assignment yet"))?;
+    register_image(ctx, ctx.drivers.images.ensure(digest, (ctx.sources)(&assignment).as_ref(), &|_| {}).map_err(failed)?);
+    let mut file = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| File::create(to)).map_err(failed)?;
+    let written = ctx.drivers.content.export(digest, "latest", ArchiveFormat::Oci, &mut file);
+    written.map_err(failed).inspect_err(|_| drop(fs::remove_file(to)))
+}
+
+fn import(ctx: &Arc<AgentContext>, digest: String, from: &Path) -> Result<ImageRecord> {
+    let (_content, images) = (ctx.content.blocking_read(), &ctx.drivers.images);
+    let image = match images.find(&digest).map_err(failed)? {
+        Some(image) => image,
+        None => images.import(&mut File::open(from).map_err(failed)?, &digest, &|_| {}).map_err(failed)?,
+    };
+    let (size, config, created) = (image.size, image.config.clone(), Timestamp(base::env::now_millis()));
+    register_image(ctx, image);
+    Ok(ImageRecord { name: digest.clone(), digest, size, config, created, index: None, unusable: None, pulled: None })
+}
+
+fn register_image(ctx: &AgentContext, image: LocalImage) {
+    ctx.lock().images.insert(image.digest.clone(), Arc::new(image));
+    ctx.dirty.wake();
+}

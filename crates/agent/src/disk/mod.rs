@@ -1,0 +1,229 @@
+//! The disk that everything here is on. Containers are held to their share of it, some room is kept for Roost itself, and what a full
+//! disk did not take is done when there is room again.
+
+mod accounting;
+mod reserve;
+mod usage;
+
+use crate::engine::{context::AgentContext, ledger::Failure, state::State};
+use accounting::{Consumer, DiskAccounting, DiskSpace, DiskUsage, Size, Violation};
+use api::{
+    plan::Wanted,
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::Bytes,
+    },
+    spec::ContainerTemplate,
+};
+use base::{
+    env::{next_tick, timer},
+    supervise::Scope,
+};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The room that is left is looked at this often when it is little or somebody has a limit, and as often at most.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// As often at least.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Weighing takes no more than this part of the time, unless the disk is nearly full.
+const MEASURE_PAUSE_FACTOR: u32 = 20;
+
+/// Where room is kept back.
+const RESERVE_DIR: &str = "kept";
+
+/// A container: whose, and which.
+type ContainerKey = (InstanceId, Name);
+
+/// A container with its limit, and the volumes that it writes to.
+struct MonitoredContainer {
+    consumer: Consumer<ContainerKey>,
+    volumes: Vec<PathBuf>,
+}
+
+/// All that is remembered from look to look.
+struct Monitor {
+    accounting: DiskAccounting<ContainerKey>,
+    /// Nobody is weighed before this, unless it is urgent.
+    next_measurement: Instant,
+    nearly_full: bool,
+}
+
+/// What a look came to.
+struct CheckResult {
+    /// The disk is nearly full.
+    nearly_full: bool,
+    /// For so long it cannot become so.
+    time_to_fill: Duration,
+    /// Who has to stop.
+    violations: Vec<(ContainerKey, Violation)>,
+}
+
+/// Looks for ever.
+pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+    let mut watch = Monitor { accounting: DiskAccounting::new(), next_measurement: base::env::instant(), nearly_full: false };
+    loop {
+        let (looking, told) = (Arc::clone(&ctx), monitored_containers(&ctx));
+        let limited = told.iter().any(|told| told.consumer.limit.is_some());
+        let (after, looked) = Scope::blocking(move || {
+            let looked = check_disk(&looking, &mut watch, &told).unwrap_or_else(|error| {
+                tracing::warn!(%error, "the disk cannot be looked at");
+                CheckResult { nearly_full: watch.nearly_full, time_to_fill: Duration::ZERO, violations: Vec::new() }
+            });
+            (watch, looked)
+        })
+        .await?;
+        let CheckResult { nearly_full, time_to_fill, violations } = looked;
+        watch = after;
+        for (key, verdict) in violations {
+            stop_offender(&ctx, key, verdict).await;
+        }
+        ctx.retry_failed_writes().await;
+        if watch.nearly_full && !nearly_full {
+            ctx.retry_now();
+        }
+        watch.nearly_full = nearly_full;
+        let calm = !limited && time_to_fill >= MAX_POLL_INTERVAL;
+        let next = if calm {
+            next_tick(MAX_POLL_INTERVAL)
+        } else {
+            timer() + if limited { MIN_POLL_INTERVAL } else { time_to_fill.max(MIN_POLL_INTERVAL) }
+        };
+        tokio::time::sleep_until(next).await;
+    }
+}
+
+/// Gives up the room that is kept back, when there is no other: whoever is about to start an agent may need it.
+pub fn release_reserve_if_full(state_dir: &Path) {
+    let given = usage::disk_space(state_dir).and_then(|space| {
+        let some = space.low_threshold().divided_by(8).saturating_sub(space.free) == Size::default();
+        if some { Ok(()) } else { reserve::release(&state_dir.join(RESERVE_DIR)) }
+    });
+    if let Err(error) = given {
+        tracing::warn!(%error, "no room can be made");
+    }
+}
+
+/// Who takes room here.
+fn monitored_containers(ctx: &AgentContext) -> Vec<MonitoredContainer> {
+    let state = ctx.lock();
+    let running = state.pods.iter().filter(|(_, pod)| pod.record.failed.is_none());
+    let told = running.filter_map(|(id, _)| Some((*id, state.desired(*id).filter(|told| told.pod.wanted == Wanted::Run)?)));
+    let containers = told.flat_map(|(id, told)| told.template.containers.iter().map(move |container| (id, container)));
+    containers.map(|(id, container)| monitored_container(ctx, &state, id, container)).collect()
+}
+
+fn monitored_container(
+    ctx: &AgentContext,
+    state: &crate::engine::state::State,
+    id: InstanceId,
+    container: &ContainerTemplate,
+) -> MonitoredContainer {
+    let anonymous = crate::volumes::anonymous::mounts(state, id, container);
+    let named = container.mounts.iter().chain(&anonymous).filter(|mount| !mount.read_only && !mount.source.starts_with('/'));
+    // A shared volume, or one with a size, cannot fill this server's disk.
+    let is_apart = |storage: &api::volume::Storage| storage.driver.capabilities().shared || storage.size.is_some();
+    let named = named.filter(|mount| state.volume(&mount.source).is_none_or(|told| !is_apart(&told.storage)));
+    MonitoredContainer {
+        consumer: Consumer { key: (id, container.name.clone()), limit: container.limits.disk.map(|disk| disk.0) },
+        volumes: named.map(|mount| ctx.volumes.join(&mount.source)).collect(),
+    }
+}
+
+fn check_disk(ctx: &AgentContext, watch: &mut Monitor, told: &[MonitoredContainer]) -> std::io::Result<CheckResult> {
+    let space = usage::disk_space(&ctx.state_dir)?;
+    let holders: Vec<_> = told.iter().map(|told| told.consumer.clone()).collect();
+    let first = !watch.accounting.is_initialised();
+    if !first {
+        watch.accounting.update(&space, &holders);
+    }
+    let begun = base::env::instant();
+    if first || space.is_nearly_full() || begun >= watch.next_measurement {
+        for key in watch.accounting.due_for_measurement(&space, &holders) {
+            let volumes = told.iter().find(|told| told.consumer.key == key).map(|told| told.volumes.as_slice());
+            let usage = measure_container(ctx, &key, volumes.unwrap_or_default());
+            watch.accounting.record_usage(&space, key, usage);
+        }
+        watch.next_measurement = base::env::instant() + begun.elapsed() * MEASURE_PAUSE_FACTOR;
+    }
+    if first {
+        watch.accounting.update(&space, &holders);
+    }
+    maintain_reserve(ctx, &space);
+    Ok(CheckResult {
+        nearly_full: space.is_nearly_full(),
+        time_to_fill: space.time_to_fill(),
+        violations: watch.accounting.find_violations(&space, &holders),
+    })
+}
+
+/// What an instance has made or changed of its images' files.
+pub fn writable_layer_size(ctx: &AgentContext, id: InstanceId) -> Bytes {
+    let containers: Vec<Name> = {
+        let state = ctx.lock();
+        state.desired(id).iter().flat_map(|told| &told.template.containers).map(|container| container.name.clone()).collect()
+    };
+    let layer = |name: &Name| ctx.drivers.inspect.writable_layer(id, Some(name)).ok().flatten();
+    Bytes(containers.iter().filter_map(layer).map(|upper| usage::tree_size(&upper.path).bytes).sum())
+}
+
+fn measure_container(ctx: &AgentContext, (id, container): &ContainerKey, volumes: &[PathBuf]) -> DiskUsage {
+    let inspect = &ctx.drivers.inspect;
+    let changed = inspect.writable_layer(*id, Some(container)).ok().flatten();
+    let logs = std::fs::read_dir(inspect.log_directory(*id)).into_iter().flatten().flatten();
+    let prefix = format!("{container}.log");
+    let logs = logs.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)).map(|entry| entry.path());
+    let sum = |paths: &mut dyn Iterator<Item = PathBuf>| {
+        paths.fold(Size::default(), |sum, path| sum.saturating_add(usage::tree_size(&path)))
+    };
+    DiskUsage {
+        own: sum(&mut changed.into_iter().map(|upper| upper.path).chain(logs)),
+        volumes: sum(&mut volumes.iter().cloned()),
+    }
+}
+
+/// Keeps room back, or gives it up when half of what counts as little is left, and nobody is there any more who would take it at once.
+fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
+    let directory = ctx.state_dir.join(RESERVE_DIR);
+    let done = if space.low_threshold().divided_by(2).saturating_sub(space.free) == Size::default() {
+        reserve::ensure(&directory, space).map(drop)
+    } else if ctx.lock().is_stopping_failed_pod() {
+        Ok(())
+    } else {
+        reserve::release(&directory)
+    };
+    let short = space.is_nearly_full().then(|| {
+        format!(
+            "the disk of this server is nearly full: less than {} or {} files are left",
+            Bytes(space.low_threshold().bytes),
+            space.low_threshold().files
+        )
+    });
+    ctx.set_problem("disk", done.err().map(|error| format!("no room can be kept on the disk: {error}")).or(short));
+}
+
+/// Stops a container for good: until somebody starts it again, or a job's instance is replaced.
+async fn stop_offender(ctx: &Arc<AgentContext>, (id, container): ContainerKey, verdict: Violation) {
+    let limit = |state: &State| {
+        let told = state.desired(id)?;
+        told.template.containers.iter().find(|told| told.name == container)?.limits.disk
+    };
+    let limit = limit(&ctx.lock()).unwrap_or_default();
+    let message = match verdict {
+        Violation::OverLimit(has) => format!("stopped because it has {} on disk, and may have {limit}", Bytes(has)),
+        Violation::FilledDisk(bytes) => format!("stopped because it filled this server's disk: it took {} lately", Bytes(bytes)),
+        Violation::ExhaustedInodes(files) => {
+            format!("stopped because it filled this server's disk: it made {files} files lately")
+        }
+    };
+    tracing::warn!(%id, %container, message, "a container takes too much of the disk");
+    let (reading, name) = (Arc::clone(ctx), container.clone());
+    let lines = Scope::blocking(move || reading.last_lines(id, &name)).await.unwrap_or_default();
+    if let Some(pod) = ctx.lock().pods.get_mut(&id) {
+        pod.record.failed = Some(Failure { message, last_lines: lines, exit_code: None });
+    }
+    ctx.wake_worker(id);
+}

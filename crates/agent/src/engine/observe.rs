@@ -1,0 +1,170 @@
+//! Looking at what is really there: at the start, whenever a runtime says that something changed, and now and then.
+
+use crate::{
+    engine::{context::AgentContext, ledger::PodRecord, runtime_events::ChangedReceiver, state::State},
+    health::{self, probe},
+    pod::{Pod, desired::Desired},
+};
+use api::{
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::Timestamp,
+    },
+    spec::ContainerKind,
+};
+use base::{backoff::Backoff, supervise::Scope};
+use driver::runtime::{PodState, PodStatus};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// Looks are at most so far apart: a net below lost calls, never needed when all is well.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Looks are at least so far apart, so that a hundred ends are a few looks.
+const MIN_INTERVAL: Duration = Duration::from_millis(5);
+
+type Observed = BTreeMap<InstanceId, (ContainerKind, PodStatus)>;
+
+/// The first look, repeated until it works: without it the agent would take what runs for absent.
+pub async fn observe_at_startup(ctx: &Arc<AgentContext>) -> Result<(), String> {
+    let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+    loop {
+        match observe_all(ctx).await {
+            Ok(()) => return Ok(()),
+            Err(why) => tracing::error!(why, "cannot see what runs here yet"),
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
+    }
+}
+
+async fn observe_all(ctx: &Arc<AgentContext>) -> Result<(), String> {
+    let images = Arc::clone(&ctx.drivers.images);
+    let images = Scope::blocking(move || images.list()).await?.map_err(|e| format!("images: {e}"))?;
+    let network = Arc::clone(&ctx.drivers.network);
+    let links = Scope::blocking(move || network.observe_pods()).await?.map_err(|e| format!("network: {e}"))?;
+    let observed = observe(ctx).await?;
+    let mut state = ctx.lock();
+    state.images = images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))).collect();
+    for id in links {
+        state.pods.entry(id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), ContainerKind::App))).linked = true;
+    }
+    drop(state);
+    apply(ctx, observed, None);
+    Ok(())
+}
+
+async fn observe(ctx: &Arc<AgentContext>) -> Result<Observed, String> {
+    let mut observed = Observed::new();
+    for (kind, runtime) in ctx.runtimes.clone() {
+        let pods = Scope::blocking(move || runtime.observe()).await?.map_err(|e| format!("{kind:?} containers: {e}"))?;
+        observed.extend(pods.into_iter().map(|status| (status.id, (kind, status))));
+    }
+    Ok(observed)
+}
+
+/// Looks for ever.
+pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(), String> {
+    let mut wakes = changed.listen();
+    let mut again = !changed.take_changed().is_empty();
+    loop {
+        if !again {
+            tokio::select! {
+                woken = wakes.changed() => woken.map_err(|_| "nobody can say any more that a pod changed".to_owned())?,
+                () = tokio::time::sleep(RESYNC_INTERVAL) => {}
+            }
+        }
+        changed.take_changed();
+        let epochs = ctx.lock().epochs();
+        again = match observe(&ctx).await {
+            Ok(observed) => {
+                ctx.set_problem("observe", None);
+                capture_exit_logs(&ctx, &observed).await;
+                apply(&ctx, observed, Some(&epochs))
+            }
+            Err(why) => {
+                ctx.set_problem("observe", Some(why));
+                true
+            }
+        };
+        tokio::time::sleep(if again { MIN_INTERVAL * 4 } else { MIN_INTERVAL }).await;
+    }
+}
+
+/// Remembers what programs said last that have just ended badly, before anybody is told that they have.
+async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
+    let ended: Vec<(InstanceId, Name, bool)> = {
+        let state = ctx.lock();
+        let is_news = |id: &InstanceId, status: &PodStatus| {
+            status.state == PodState::Stopped && state.pods.get(id).is_some_and(|pod| pod.status.as_ref() != Some(status))
+        };
+        let news = observed.iter().filter(|(id, (_, status))| is_news(id, status));
+        let first = |id: InstanceId| Some(state.desired(id)?.template.containers.first()?.name.clone());
+        news.filter_map(|(id, (_, status))| Some((*id, first(*id)?, status.exit_code.is_some_and(|code| code != 0)))).collect()
+    };
+    if ended.is_empty() {
+        return;
+    }
+    let reading = Arc::clone(ctx);
+    let read = move |(id, container, badly): (InstanceId, Name, bool)| {
+        (id, if badly { reading.last_lines(id, &container) } else { Vec::new() })
+    };
+    let captured = Scope::blocking(move || ended.into_iter().map(read).collect::<Vec<_>>()).await.unwrap_or_default();
+    let mut state = ctx.lock();
+    for (id, lines) in captured {
+        if let Some(pod) = state.pods.get_mut(&id) {
+            pod.exit_lines = lines;
+        }
+    }
+}
+
+/// Takes what was seen, except about pods that were being changed meanwhile: true when there were such.
+fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeMap<InstanceId, u64>>) -> bool {
+    let now = base::env::timer();
+    let mut state = ctx.lock();
+    for (id, (kind, _)) in &observed {
+        state.pods.entry(*id).or_insert_with(|| Pod::new(PodRecord::new(id.to_string(), *kind))).record.kind = *kind;
+    }
+    let stale = |id: &InstanceId, pod: &Pod| {
+        pod.acting || epochs.is_some_and(|epochs| epochs.get(id).copied().unwrap_or(pod.epoch) != pod.epoch)
+    };
+    let ids: Vec<InstanceId> = state.pods.iter().filter(|(id, pod)| !stale(id, pod)).map(|(id, _)| *id).collect();
+    let skipped = ids.len() < state.pods.len();
+    let mut touched = Vec::new();
+    for id in ids {
+        let status = observed.remove(&id).map(|(_, status)| status);
+        if let Some(begun) = update(&mut state, id, status, now) {
+            touched.push((id, begun));
+        }
+    }
+    state.track_assigned_pods();
+    drop(state);
+    for (id, (run, checks)) in touched {
+        probe::start(ctx, id, run, checks);
+        ctx.dirty.wake();
+        if epochs.is_some() {
+            ctx.wake_worker(id);
+        }
+    }
+    skipped
+}
+
+/// One pod as it was seen. When that is news: the number of its run and how many checks begin.
+fn update(state: &mut State, id: InstanceId, status: Option<PodStatus>, now: Instant) -> Option<(u64, usize)> {
+    let checks = state.desired(id).map(|told| new_trackers(&told, state, id)).unwrap_or_default();
+    let pod = state.pods.get_mut(&id).filter(|pod| pod.status != status)?;
+    let was = pod.is_up();
+    let started = status.as_ref().and_then(|status| status.started);
+    pod.update_status(status, now);
+    if !pod.is_up() || was {
+        return Some((pod.run, 0));
+    }
+    pod.adopt();
+    let count = checks.len();
+    let age = started.map_or(Duration::ZERO, |started| Timestamp(base::env::now_millis()).since(started).duration());
+    pod.start_run(checks, now, age);
+    Some((pod.run, count))
+}
+
+fn new_trackers(told: &Desired<'_>, state: &State, id: InstanceId) -> Vec<health::Tracker> {
+    let healthy = state.pods.get(&id).is_some_and(|pod| pod.was_healthy_before_adoption());
+    health::trackers(told.template, healthy)
+}

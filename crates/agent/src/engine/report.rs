@@ -1,0 +1,204 @@
+//! The report: what this server says it is, computed from what the agent knows. Pure.
+
+use crate::{
+    engine::state::State,
+    files::projected,
+    health::Tracker,
+    pod::{
+        Pod,
+        steps::{self, Step},
+    },
+};
+use api::{
+    network::mesh::KeyReport,
+    primitives::name::{InstanceId, Name},
+    report::{Health, InstanceReport, Phase, Report},
+};
+use tokio::time::Instant;
+
+const AWAITS_ROLLING_RESTART: &str = "has its old files, and restarts with the new ones when the other instances answer";
+
+/// Everything the control plane is told.
+pub fn report(server: &Name, state: &State, now: Instant) -> Report {
+    let present = state.pods.iter().filter(|(id, _)| !state.is_gone(**id, now));
+    Report {
+        server: server.clone(),
+        generation: state.assignment.as_ref().map_or(0, |assignment| assignment.generation),
+        // Whoever waits for a change waits for the files and links of containers too.
+        applied: if state.is_delivering(now)
+            || state.is_joining(now)
+            || state.assignment.as_ref().is_some_and(|assignment| state.gate.has_pending_changes(assignment))
+        {
+            0
+        } else {
+            state.applied_generation
+        },
+        instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
+        images: state.images.keys().cloned().collect(),
+        usage: state.usage.clone(),
+        problems: state
+            .problems
+            .values()
+            .chain(state.gate.volumes.values().filter_map(|volume| volume.failure.as_ref()))
+            .cloned()
+            .collect(),
+        ports: state.ports.clone(),
+        keys: keys(state),
+        shared: state.gate.sources.clone(),
+    }
+}
+
+/// A new key of another server counts as accepted when the network has it and the assignment that names it is on the disk.
+fn keys(state: &State) -> KeyReport {
+    let durable = state.applied.iter().filter(|_| !state.unwritten);
+    KeyReport { own: state.keys, accepted: durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect() }
+}
+
+fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceReport {
+    let phase = state.phase(id, pod, now);
+    let status = pod.status.as_ref();
+    let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
+    let barred = || state.volume_block(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
+    let had = state.desired(id).zip(pod.record.given.as_ref());
+    let rolling_restart = || state.desired(id).filter(|told| told.pod.keeps_files).map(|_| AWAITS_ROLLING_RESTART.to_owned());
+    InstanceReport {
+        phase,
+        health: pod.health(),
+        message: failure
+            .map(|failure| failure.message.clone())
+            .or_else(barred)
+            .or_else(|| message(pod))
+            .or_else(|| restart_limit_message(state, id, pod, phase))
+            .or_else(rolling_restart),
+        last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| last_lines(pod)),
+        pid: status.and_then(|status| status.pid),
+        started: status.and_then(|status| status.started),
+        exit_code: failure.and_then(|failure| failure.exit_code).or_else(|| status.and_then(|status| status.exit_code)),
+        restarts: pod.record.starts.saturating_sub(1),
+        asked: pod.record.asked,
+        starved: if pod.is_up() { pod.oom_kills } else { 0 },
+        limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
+        checks: state.service_checks.reports(id),
+        started_with: had.map(|(told, had)| projected::restart_versions(told.template, had)).unwrap_or_default(),
+        undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
+    }
+}
+
+/// Why what failed is not started again, if that is because it has been often enough.
+fn restart_limit_message(state: &State, id: InstanceId, pod: &Pod, phase: Phase) -> Option<String> {
+    let failed = phase == Phase::Exited && pod.status.as_ref()?.exit_code? != 0 && !pod.record.halted;
+    let spent = failed && steps::is_restart_limit_reached(state.desired(id)?.template, &pod.record);
+    spent.then(|| format!("started again {} times, and no more", pod.record.restarts()))
+}
+
+/// What went wrong last, as long as it matters: a step, a check, or the end of the program. Before a check, who waits for whom.
+fn message(pod: &Pod) -> Option<String> {
+    let waiting = || pod.waiting_containers().map(|(name, after)| after.reason(&format!("container {name}"))).next();
+    let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::failure_message);
+    let end = || pod.status.as_ref().and_then(|status| status.message.clone());
+    pod.message.clone().or_else(|| if pod.is_up() { join(waiting(), check()) } else { end() })
+}
+
+fn join(first: Option<String>, then: Option<String>) -> Option<String> {
+    match (first, then) {
+        (Some(first), Some(then)) => Some(format!("{first}: {then}")),
+        (first, then) => first.or(then),
+    }
+}
+
+/// The last lines of a container that has ended badly, or whose checks fail.
+fn last_lines(pod: &Pod) -> Vec<String> {
+    if !pod.is_up() {
+        return pod.exit_lines.clone();
+    }
+    let failing = pod.checks.iter().find(|check| check.state != Health::Healthy);
+    failing.map(|check| check.lines.clone()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::ledger::{Failure, PodRecord},
+        health::Role,
+        testing,
+    };
+    use api::{
+        plan::Wanted,
+        spec::{ContainerKind, HealthCheck, Probe},
+    };
+    use driver::runtime::{PodState, PodStatus};
+    use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+    fn state(wanted: Wanted, run: Option<PodState>) -> State {
+        let mut assignment = testing::assignment(9);
+        assignment.pods.insert(InstanceId(7), api::assignment::PodAssignment { wanted, ..testing::pod("web/3", 5) });
+        let mut pod = Pod::new(PodRecord { starts: 3, ..PodRecord::new("web/3".to_owned(), ContainerKind::App) });
+        pod.status = run.map(|state| PodStatus {
+            id: InstanceId(7),
+            state,
+            turns: BTreeMap::new(),
+            pid: (state == PodState::Running).then_some(41),
+            started: None,
+            exit_code: (state == PodState::Stopped).then_some(137),
+            message: (state == PodState::Stopped).then(|| "killed for want of memory".to_owned()),
+        });
+        let mut state = State { assignment: Some(Arc::new(assignment)), ..State::default() };
+        state.pods.insert(InstanceId(7), pod);
+        state
+    }
+
+    fn instance_report(state: &State) -> Option<InstanceReport> {
+        report(&testing::name("s1"), state, base::env::timer()).instances.remove(&InstanceId(7))
+    }
+
+    #[tokio::test]
+    async fn a_running_pod_without_checks_is_healthy_and_counts_starts_after_the_first() {
+        let one = instance_report(&state(Wanted::Run, Some(PodState::Running))).unwrap();
+        assert_eq!((one.phase, one.health, one.pid, one.restarts), (Phase::Running, Health::Healthy, Some(41), 2));
+        assert!(one.is_ready());
+    }
+
+    #[tokio::test]
+    async fn an_ended_pod_says_how_it_ended() {
+        let one = instance_report(&state(Wanted::Run, Some(PodState::Stopped))).unwrap();
+        assert_eq!((one.phase, one.exit_code), (Phase::Exited, Some(137)));
+        assert_eq!(one.message.as_deref(), Some("killed for want of memory"));
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_fails_while_starting_is_stopping_until_the_start_returns() {
+        let mut state = state(Wanted::Run, Some(PodState::Stopped));
+        let pod = state.pods.get_mut(&InstanceId(7)).unwrap();
+        pod.acting = true;
+        pod.record.failed = Some(Failure { message: "filled the disk".to_owned(), last_lines: Vec::new(), exit_code: None });
+        assert_eq!(instance_report(&state).unwrap().phase, Phase::Stopping);
+        state.pods.get_mut(&InstanceId(7)).unwrap().acting = false;
+        let failed = instance_report(&state).unwrap();
+        assert_eq!((failed.phase, failed.message.as_deref()), (Phase::Failed, Some("filled the disk")));
+    }
+
+    #[tokio::test]
+    async fn a_failing_check_reports_its_error_and_the_last_log_lines() {
+        let mut state = state(Wanted::Run, Some(PodState::Running));
+        let mut check = Tracker::new(testing::name("main"), Role::Health, HealthCheck::new(Probe::Tcp(80)), false);
+        check.record(Err("tcp 10.0.1.7:80: refused".to_owned()), Duration::ZERO);
+        check.lines = vec!["cannot bind".to_owned()];
+        state.pods.get_mut(&InstanceId(7)).unwrap().checks = vec![check];
+        let failing = instance_report(&state).unwrap();
+        assert_eq!(
+            (failing.message.as_deref(), failing.last_lines),
+            (Some("tcp 10.0.1.7:80: refused"), vec!["cannot bind".to_owned()])
+        );
+        state.pods.get_mut(&InstanceId(7)).unwrap().checks[0].record(Ok(()), Duration::ZERO);
+        let healthy = instance_report(&state).unwrap();
+        assert_eq!((healthy.message, healthy.last_lines), (None, Vec::new()));
+    }
+
+    #[tokio::test]
+    async fn a_pod_being_removed_is_reported_and_a_removed_one_is_not() {
+        assert_eq!(instance_report(&state(Wanted::Stop, Some(PodState::Stopped))).unwrap().phase, Phase::Stopping);
+        assert_eq!(instance_report(&state(Wanted::Stop, None)), None);
+        assert_eq!(instance_report(&state(Wanted::Run, None)).unwrap().phase, Phase::Pending);
+    }
+}

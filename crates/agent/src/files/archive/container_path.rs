@@ -1,0 +1,95 @@
+//! Where the files are that `cp` means.
+
+use super::{Root, Source, mounts::Mounts, unpack::unpack_with};
+use api::{Result, stream::ArchiveQuery};
+use base::rooted_dir::relative;
+use driver::runtime::MountRun;
+use serde::{Deserialize, Serialize};
+use std::{io::Read, path::PathBuf};
+
+/// A path in a container. Making one touches none of the container's volumes.
+#[derive(Serialize, Deserialize)]
+pub struct ContainerPath {
+    /// The container's root, as the server sees it.
+    pub directory: PathBuf,
+    /// Who root inside is on the server.
+    pub first: u32,
+    /// What would be mounted in that root if the container ran.
+    pub mounts: Vec<MountRun>,
+    pub query: ArchiveQuery,
+}
+
+impl ContainerPath {
+    /// Finds what is to be packed, with the volumes below it.
+    pub fn source(&self) -> Result<Source> {
+        let (own, asked) = (self.root()?, &self.query.path);
+        let mounts = Mounts::new(&own, &self.mounts);
+        let find =
+            |root: &Root, path: &str| if self.query.follow { Source::follow(root, path) } else { Source::find(root, path) };
+        let mut source = match find_in_mount(&mounts, asked) {
+            // Owners there are shifted, if at all, by the mount.
+            Some((directory, inside)) => find(&Root::open(&directory)?, &inside)?,
+            None => find(&own, asked)?,
+        }
+        .with_name(asked);
+        if !self.query.own && source.is_directory() {
+            for (place, mount) in mounts.below(&relative(asked)) {
+                let subpath = mount.subpath.clone().unwrap_or_default();
+                match Source::follow(&Root::open(&mount.source)?, &format!("/{}", subpath.display())) {
+                    // The subpath is created at the first start.
+                    Err(error) if error.kind == api::Kind::NotFound => {}
+                    found => source.mount(&place, found?),
+                }
+            }
+        }
+        Ok(source)
+    }
+
+    /// Unpacks an archive there. Each entry goes to the volume in which the container will see it.
+    pub fn unpack(&self, archive: impl Read) -> Result<()> {
+        unpack_with(&self.root()?, &self.mounts, &self.query.path, archive)
+    }
+
+    fn root(&self) -> Result<Root> {
+        Ok(Root::open(&self.directory)?.with_root_id(self.first))
+    }
+}
+
+/// The directory that a path of a container is mounted from, and the path in there.
+fn find_in_mount(mounts: &Mounts<'_>, path: &str) -> Option<(PathBuf, String)> {
+    let (mount, inside) = mounts.find(&relative(path)).filter(|(mount, _)| mount.source.is_dir())?;
+    // What a slash behind a link means is to stay.
+    let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
+    Some((mount.source.clone(), format!("/{}{end}", inside.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounted_paths_resolve_to_the_mount_source() {
+        let top = tempfile::tempdir().unwrap();
+        let mount = |source: &str, target: &str| {
+            std::fs::create_dir_all(top.path().join(source)).unwrap();
+            MountRun { subpath: None, source: top.path().join(source), target: target.to_owned(), read_only: false }
+        };
+        let mounts = [mount("outer", "/srv"), mount("inner", "/srv/data/"), mount("other", "/opt")];
+        std::fs::create_dir_all(top.path().join("root/srv")).unwrap();
+        std::os::unix::fs::symlink("/srv", top.path().join("root/link")).unwrap();
+        let root = Root::open(&top.path().join("root")).unwrap();
+        for (path, place) in [
+            ("/srv/file", Some(("outer", "/file"))),
+            ("/srv", Some(("outer", "/"))),
+            ("srv/.", Some(("outer", "//."))),
+            ("/srv/data/a/b", Some(("inner", "/a/b"))),
+            ("/link/data/a", Some(("inner", "/a"))),
+            ("/srv/../opt/x/", Some(("other", "/x/."))),
+            ("/srvs", None),
+            ("/", None),
+        ] {
+            let expected = place.map(|(source, inside)| (top.path().join(source), inside.to_owned()));
+            assert_eq!(find_in_mount(&Mounts::new(&root, &mounts), path), expected, "{path}");
+        }
+    }
+}

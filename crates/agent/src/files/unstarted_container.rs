@@ -1,0 +1,67 @@
+//! Files of a container that was made and never started, so that `cp` reads and changes them as those of one that was stopped.
+
+use crate::{
+    engine::context::AgentContext,
+    images::pull::pull,
+    pod::{action, exec, hold::Hold, run_spec},
+    volumes,
+};
+use api::{
+    error::{Error, Result},
+    plan::Wanted,
+    primitives::name::InstanceId,
+    spec::Power,
+};
+use driver::{DriverError, runtime::PodRun};
+use std::{path::PathBuf, sync::Arc};
+
+/// Gives the pod its files, its images first. One that has files is left alone. On a thread that may block.
+pub fn ensure_files(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<()> {
+    if ctx.runtime_of(id).is_some() {
+        return Ok(());
+    }
+    let _hold = Hold::acquire(ctx, id)?;
+    if ctx.runtime_of(id).is_some() {
+        return Ok(());
+    }
+    fetch_images(ctx, id)?;
+    // Its namespace is made when it is started.
+    let (run, runtime) = action::pod_run(ctx, &ctx.lock(), id, PathBuf::new()).map_err(failed)?;
+    create_mount_sources(ctx, &run).map_err(failed)?;
+    let status = runtime.prepare(&run).map_err(failed)?;
+    if let Some(pod) = ctx.lock().pods.get_mut(&id) {
+        pod.update_status(Some(status), base::env::timer());
+        pod.epoch = pod.epoch.wrapping_add(1);
+    }
+    Ok(())
+}
+
+/// Creates the pod's volumes and server directories as its first start would. A file that is copied to a mount's path would
+/// otherwise land in the writable layer, where the mount hides it.
+fn create_mount_sources(ctx: &AgentContext, run: &PodRun) -> std::result::Result<(), DriverError> {
+    let directories = ctx.lock().desired(run.id).map(|told| volumes::creatable_bind_mounts(told.template)).unwrap_or_default();
+    volumes::create_bind_sources(&directories, run, ctx.drivers.inspect.as_ref())?;
+    volumes::prepare_all(ctx, run)?;
+    volumes::report(ctx);
+    Ok(())
+}
+
+fn failed(error: DriverError) -> Error {
+    Error::failed(error.message)
+}
+
+fn fetch_images(ctx: &AgentContext, id: InstanceId) -> Result<()> {
+    let (digests, source) = {
+        let state = ctx.lock();
+        let (told, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(|| exec::instance_not_found(id))?;
+        if told.pod.wanted != Wanted::Run || told.pod.power != Power::Off {
+            let display = &told.pod.display;
+            return Err(Error::conflict(format!("{display} has no files at this moment, for it is just starting or leaving")));
+        }
+        (run_spec::digests(told.template), (ctx.sources)(assignment))
+    };
+    let _content = ctx.content.blocking_read();
+    let images = pull(ctx, &digests, source.as_ref()).map_err(failed)?;
+    ctx.lock().images.extend(images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))));
+    Ok(())
+}

@@ -1,0 +1,275 @@
+//! Trying checks: each by a task of its own, for as long as the run of a pod lasts that it is about.
+
+use crate::{
+    engine::context::AgentContext,
+    health::{self, Tracker},
+    network::dns_config,
+    pod::exec,
+};
+use api::{
+    primitives::name::{InstanceId, Name},
+    spec::{HealthCheck, HttpOptions, Probe},
+    stream::ExecRequest,
+};
+use base::supervise::Scope;
+use driver::runtime::PodState;
+use healthcheck::{http as client, http::Line, tls::Trust};
+use std::{
+    net::{Ipv4Addr, SocketAddrV4},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{net::TcpStream, time::timeout};
+
+/// The number of bytes of a response body that are searched for the expected text.
+const MAX_BODY_BYTES: usize = 64 * 1024;
+/// Output is looked at this often while tries fail: most containers fail their first ones, and nobody wants to know.
+const LOG_CAPTURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One check of one run of a pod.
+#[derive(Clone, Copy)]
+struct Check {
+    id: InstanceId,
+    run: u64,
+    index: usize,
+}
+
+/// What a try needs to know.
+struct NextAttempt {
+    /// What to try; None while the pod is held still.
+    target: Option<Target>,
+    /// Time until the next.
+    pause: Duration,
+}
+
+/// Whom to try how.
+pub struct Target {
+    /// Where the pod is.
+    pub address: Ipv4Addr,
+    /// Which container.
+    pub container: Name,
+    /// What is tried.
+    pub check: HealthCheck,
+}
+
+/// Starts the checks of a run that has just begun, or was adopted.
+pub fn start(ctx: &Arc<AgentContext>, id: InstanceId, run: u64, count: usize) {
+    for index in 0..count {
+        ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index }));
+    }
+}
+
+/// Tries it for as long as its run lasts.
+async fn run_check(ctx: Arc<AgentContext>, check: Check) {
+    let mut failing = None;
+    while let Some(round) = check.next_attempt(&ctx) {
+        if let Some(target) = round.target {
+            let result = attempt(&ctx, check.id, &target).await;
+            let now = base::env::timer();
+            let since = if result.is_ok() { None } else { Some(*failing.get_or_insert(now)) };
+            let lines = match since {
+                Some(since) if now.saturating_duration_since(since) >= LOG_CAPTURE_INTERVAL => {
+                    failing = Some(now);
+                    Some(last_lines(&ctx, check.id, target.container).await)
+                }
+                Some(_) => None,
+                None => {
+                    failing = None;
+                    Some(Vec::new())
+                }
+            };
+            check.record_result(&ctx, result, lines);
+        }
+        let pause = check.next_attempt(&ctx).map_or(round.pause, |next| next.pause);
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn last_lines(ctx: &Arc<AgentContext>, id: InstanceId, container: Name) -> Vec<String> {
+    let ctx = Arc::clone(ctx);
+    Scope::blocking(move || ctx.last_lines(id, &container)).await.unwrap_or_default()
+}
+
+impl Check {
+    /// What shall be tried next; None once that run is over.
+    fn next_attempt(self, ctx: &AgentContext) -> Option<NextAttempt> {
+        let state = ctx.lock();
+        let pod = state.pods.get(&self.id).filter(|pod| pod.run == self.run && pod.is_up())?;
+        let tracker = pod.checks.get(self.index)?;
+        if tracker.is_finished() {
+            return None;
+        }
+        let moving = pod.status.as_ref().is_some_and(|status| status.state == PodState::Running);
+        let target = |tracker: &Tracker| {
+            let (told, network) = (state.desired(self.id)?, &state.assignment.as_ref()?.network);
+            let address = dns_config::address(told.template, told.pod.address, network);
+            Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone() })
+        };
+        let begun = pod.status.as_ref().is_some_and(|status| status.has_started(&tracker.container));
+        let tried = moving && begun && !health::awaits_startup(&pod.checks, tracker);
+        let pause =
+            if begun { tracker.next_delay(pod.age(base::env::timer())) } else { HealthCheck::STARTING_INTERVAL.duration() };
+        Some(NextAttempt { target: tried.then(|| target(tracker)).flatten(), pause })
+    }
+
+    /// Notes why a try failed, if it did, and the last lines of output when they were looked at.
+    fn record_result(self, ctx: &Arc<AgentContext>, result: Result<(), String>, lines: Option<Vec<String>>) {
+        let now = base::env::timer();
+        let mut state = ctx.lock();
+        let Some(pod) = state.pods.get_mut(&self.id).filter(|pod| pod.run == self.run && pod.is_up()) else { return };
+        let age = pod.age(now);
+        let Some(tracker) = pod.checks.get_mut(self.index) else { return };
+        let erred = tracker.error.is_some();
+        let verdict = tracker.record(result, age);
+        let lines = lines.filter(|lines| *lines != tracker.lines);
+        let news = verdict || erred != tracker.error.is_some() || lines.is_some();
+        if let Some(lines) = lines {
+            tracker.lines = lines;
+        }
+        if verdict {
+            health::activate_after_startup(&mut pod.checks, self.index, age);
+            pod.on_health_change();
+        }
+        drop(state);
+        if news {
+            ctx.dirty.wake();
+            // Its record may have to be written.
+            ctx.wake_worker(self.id);
+        }
+    }
+}
+
+/// Tries it once.
+pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
+    let _permit = ctx.probes.acquire().await;
+    let most = target.check.timeout.duration();
+    match &target.check.probe {
+        Probe::Tcp(port) => with_timeout(most, tcp(target.address, *port)).await,
+        Probe::Http { port, path, host, options } => {
+            let host = host.clone().unwrap_or_else(|| target.address.to_string());
+            if **options == HttpOptions::default() {
+                return with_timeout(most, http(target.address, *port, path, &host)).await;
+            }
+            let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
+            let attempt = http_with_options(SocketAddrV4::new(target.address, *port), path, &host, options);
+            with_timeout(most, attempt).await.map_err(|why| format!("{url}: {why}"))
+        }
+        Probe::Grpc { port, service, tls } => {
+            let (address, port) = (target.address, *port);
+            with_timeout(most, grpc(address, port, service, *tls)).await.map_err(|why| format!("grpc {address}:{port}: {why}"))
+        }
+        Probe::Off => Ok(()),
+        Probe::Command(argv) => {
+            let request = ExecRequest::new(target.container.clone(), argv.clone());
+            exec::run_to_end(ctx, id, request, most).await
+        }
+    }
+}
+
+async fn with_timeout(limit: Duration, attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    timeout(limit, attempt).await.unwrap_or_else(|_| Err(format!("no answer within {} ms", limit.as_millis())))
+}
+
+async fn connect(address: Ipv4Addr, port: u16) -> Result<TcpStream, String> {
+    TcpStream::connect((address, port)).await.map_err(|error| format!("tcp {address}:{port}: {error}"))
+}
+
+/// A gRPC check. The certificate is not verified, because the request never leaves the server.
+async fn grpc(address: Ipv4Addr, port: u16, service: &str, tls: bool) -> Result<(), String> {
+    let stream = connect(address, port).await?;
+    if !tls {
+        return healthcheck::grpc::check(stream, &format!("http://{address}:{port}"), service).await;
+    }
+    let stream = healthcheck::tls::connect(stream, &address.to_string(), Trust::Any, "h2").await?;
+    healthcheck::grpc::check(stream, &format!("https://{address}:{port}"), service).await
+}
+
+async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
+    connect(address, port).await.map(drop)
+}
+
+fn http_request(path: &str, host: &str, options: &HttpOptions) -> Result<client::Request, String> {
+    let line = Line { method: options.method.as_deref().unwrap_or("GET"), target: path };
+    let defaults = [("Host", host), ("User-Agent", "roost")];
+    client::request(line, &defaults, &options.headers, options.data.as_deref().unwrap_or_default())
+}
+
+/// An HTTP check with options, such as TLS or an expected body. Its `Host` header includes a port that is not the scheme's default.
+async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, options: &HttpOptions) -> Result<(), String> {
+    let port = address.port();
+    let authority = if port == if options.tls { 443 } else { 80 } { host.to_owned() } else { format!("{host}:{port}") };
+    let request = http_request(path, &authority, options)?;
+    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+    let stream =
+        if options.tls { healthcheck::tls::connect(stream, host, Trust::Any, "http/1.1").await? } else { Box::new(stream) };
+    let max_body = if options.body.is_some() { MAX_BODY_BYTES } else { 0 };
+    let response = client::send(stream, request, max_body).await.map_err(|failure| failure.message)?;
+    options.failure_reason(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
+}
+
+/// An HTTP check without options. The status line alone decides, so it also passes when the rest of the response is malformed.
+async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
+    let stream = connect(address, port).await?;
+    let result = match client::send(Box::new(stream), http_request(path, host, &HttpOptions::default())?, 0).await {
+        Ok(response) => check_status_code(response.status.as_u16()),
+        Err(failure) if failure.received.is_empty() => Err(failure.message),
+        Err(failure) => check_status_line(&failure.received),
+    };
+    result.map_err(|why| format!("http {address}:{port}{path}: {why}"))
+}
+
+fn check_status_code(code: u16) -> Result<(), String> {
+    if (200..=399).contains(&code) { Ok(()) } else { Err(format!("status {code}")) }
+}
+
+/// Healthy on 200 to 399, as [`Probe::Http`] says.
+fn check_status_line(answer: &[u8]) -> Result<(), String> {
+    let line = String::from_utf8_lossy(answer.split(|byte| *byte == b'\n').next().unwrap_or_default()).trim().to_owned();
+    let code = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)).and_then(|code| code.parse::<u16>().ok());
+    match code {
+        Some(code) => check_status_code(code),
+        None => Err(format!("answered {:?}, which is not HTTP", line.chars().take(60).collect::<String>())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt as _;
+
+    #[test]
+    fn status_lines() {
+        let table: [(&[u8], bool); 7] = [
+            (b"HTTP/1.1 200 OK\r\n", true),
+            (b"HTTP/1.0 399 \r\n", true),
+            (b"HTTP/1.1 302 Found\r\nx", true),
+            (b"HTTP/1.1 404 Not Found\r\n", false),
+            (b"HTTP/1.1 500\r\n", false),
+            (b"SSH-2.0-OpenSSH\r\n", false),
+            (b"", false),
+        ];
+        for (answer, want) in table {
+            assert_eq!(check_status_line(answer).is_ok(), want, "{:?}", String::from_utf8_lossy(answer));
+        }
+    }
+
+    #[tokio::test]
+    async fn tcp_and_http_probes_against_an_open_and_a_closed_port() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let serve = async {
+            for _ in 0..2 {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
+            }
+        };
+        let address = Ipv4Addr::LOCALHOST;
+        let ask = async {
+            tcp(address, port).await.unwrap();
+            http(address, port, "/", "web").await.unwrap();
+        };
+        tokio::join!(serve, ask);
+        drop(listener);
+        assert!(tcp(address, port).await.unwrap_err().contains("refused"));
+    }
+}

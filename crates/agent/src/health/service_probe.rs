@@ -1,0 +1,71 @@
+//! Tries the checks of what pods offer to others, each in a task of its own for as long as it is wanted and its pod runs.
+
+use crate::{
+    engine::{context::AgentContext, state::State},
+    health::{
+        probe::{self, Target},
+        service_status::ServiceCheckKey,
+    },
+    network::dns_config,
+};
+use api::{primitives::name::Name, spec::HealthCheck};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// Begins and ends them as pods and what is told of them change, for ever.
+pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+    let mut changes = ctx.dirty.listen();
+    loop {
+        let begun = {
+            let mut state = ctx.lock();
+            let wanted = desired_checks(&state);
+            state.service_checks.set_desired(wanted)
+        };
+        for key in begun {
+            ctx.scope.critical_job("check of a service", run_check(Arc::clone(&ctx), key));
+        }
+        changes.changed().await.map_err(|error| error.to_string())?;
+    }
+}
+
+/// Every check of a pod that runs, with the container that commands are run in.
+fn desired_checks(state: &State) -> BTreeMap<ServiceCheckKey, (Name, HealthCheck)> {
+    let Some(assignment) = &state.assignment else { return BTreeMap::new() };
+    let checked = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty());
+    let running = checked.filter_map(|(id, told)| Some((*id, told, state.pods.get(id).filter(|pod| pod.is_up())?.run)));
+    let all = running.filter_map(|(id, pod, run)| {
+        let container = &state.desired(id)?.template.containers.first()?.name;
+        let key = move |name: &Name| ServiceCheckKey { id, run, name: name.clone() };
+        Some(pod.checks.iter().map(move |(name, check)| (key(name), (container.clone(), check.clone()))))
+    });
+    all.flatten().collect()
+}
+
+async fn run_check(ctx: Arc<AgentContext>, key: ServiceCheckKey) {
+    while let Some((target, _)) = next_attempt(&ctx, &key) {
+        let result = probe::attempt(&ctx, key.id, &target).await;
+        let news = {
+            let mut state = ctx.lock();
+            let age = pod_age(&state, &key);
+            state.service_checks.record(&key, result, age)
+        };
+        if news {
+            ctx.dirty.wake();
+        }
+        let Some((_, pause)) = next_attempt(&ctx, &key) else { break };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+fn pod_age(state: &State, key: &ServiceCheckKey) -> Duration {
+    state.pods.get(&key.id).map_or(Duration::ZERO, |pod| pod.age(base::env::timer()))
+}
+
+/// What is tried next, and how long after it the one after that; None once nobody wants to know.
+fn next_attempt(ctx: &AgentContext, key: &ServiceCheckKey) -> Option<(Target, Duration)> {
+    let state = ctx.lock();
+    let tracker = state.service_checks.get(key)?;
+    let (told, network) = (state.desired(key.id)?, &state.assignment.as_ref()?.network);
+    let address = dns_config::address(told.template, told.pod.address, network);
+    let target = Target { address, container: tracker.container.clone(), check: tracker.check.clone() };
+    Some((target, tracker.next_delay(pod_age(&state, key))))
+}

@@ -1,0 +1,227 @@
+//! `exec`: frames of [`api::stream`] after an upgrade.
+
+use super::{AppState, Caller, Instance};
+use crate::{
+    http_api::stream_limits::StreamKind,
+    pod::exec::{self, CHUNK_SIZE, Pipe, RunningCommand},
+};
+use api::{
+    error::{Error, Result},
+    stream::{ExecRequest, FrameKind},
+};
+use axum::{
+    extract::{FromRequest, Request, State},
+    response::{IntoResponse, Response},
+};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+use tokio::{
+    io::{ReadHalf, WriteHalf, split},
+    sync::watch,
+};
+use wire::{
+    Upgraded,
+    framing::frames::{FrameReader, write_frame},
+    server::{self, ApiError},
+};
+
+/// After a command has ended, others that it left behind are waited for so long altogether, if they have something to say.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+/// And so much is read: more than a pipe holds (pipe(7), `pipe-max-size`), so that all is there that was written before the end.
+const MAX_DRAIN_BYTES: usize = 1 << 20;
+/// While a client's input waits for a program that does not read, nobody hears the client leave. Then it is sent nothing, so often, which
+/// only goes well when it is there.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a client that has been told the end is listened to, until it goes by itself.
+pub const LINGER: Duration = Duration::from_secs(10);
+
+/// The way to a client, for several who have something to say.
+pub type Writer = tokio::sync::Mutex<WriteHalf<Upgraded>>;
+
+/// `POST …/exec`
+pub async fn exec(State(ctx): AppState, Instance(id): Instance, Caller(caller): Caller, request: Request) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let asked = match server::Body::<ExecRequest>::from_request(Request::new(body), &()).await {
+        Ok(server::Body(asked)) => asked,
+        Err(refused) => return refused.into_response(),
+    };
+    let (response, upgraded) = server::upgrade(&mut parts);
+    // A request that is refused must not have run its command.
+    if response.status().is_client_error() {
+        return response;
+    }
+    let (terminal, detached) = (asked.terminal, asked.detached);
+    let begun = async {
+        super::select_container(&ctx, id, asked.container.clone())?;
+        let turn = ctx.stream_limits.try_acquire(StreamKind::Commands, &caller)?;
+        let _entry = ctx.exec_starts.acquire().await;
+        Ok::<_, Error>((exec::start(&ctx, id, asked).await?, turn))
+    };
+    let (running, turn) = match begun.await {
+        Ok(begun) => begun,
+        Err(error) => return ApiError(error).into_response(),
+    };
+    ctx.scope.job(async move {
+        let left = match upgraded.await {
+            Ok(stream) if detached => {
+                start_detached(stream, running).await;
+                None
+            }
+            Ok(stream) => run_session(stream, running, terminal.is_some()).await,
+            Err(error) => {
+                tracing::debug!(%error, "exec without a stream");
+                None
+            }
+        };
+        // Nobody's turn is taken by what nobody has to do with any more.
+        drop(turn);
+        if let Some(left) = left {
+            left.run_detached().await;
+        }
+    });
+    response
+}
+
+/// Lets the command run on by itself, and says that it has begun.
+async fn start_detached(stream: Upgraded, running: RunningCommand) {
+    running.control.detach();
+    let (reader, writer) = split(stream);
+    send_last_frame(&Writer::new(writer), Ok((0, String::new()))).await;
+    // Until the client has heard it.
+    let _ = tokio::time::timeout(LINGER, FrameReader::new(reader).next()).await;
+}
+
+/// Until the command has ended and all its output is sent, or its client is gone: then all of it is ended, since its control is dropped,
+/// unless the client has let it go.
+async fn run_session(stream: Upgraded, running: RunningCommand, terminal: bool) -> Option<RunningCommand> {
+    let (reader, writer) = split(stream);
+    let (writer, mut reader) = (Writer::new(writer), FrameReader::new(reader));
+    let RunningCommand { stdin, stdout, stderr, control } = running;
+    let (own, input) = if terminal { (stdin, None) } else { (None, stdin) };
+    let tty = own.as_ref();
+    let (end, held) = (watch::Sender::new(false), AtomicBool::new(false));
+    let work = async {
+        let code = async {
+            let code = control.wait().await;
+            end.send_replace(true);
+            Ok(code)
+        };
+        let (out, err) = (stdout.as_ref().or(tty), stderr.as_ref());
+        let said = tokio::try_join!(
+            code,
+            forward_output(out, FrameKind::Stdout, &writer, end.subscribe()),
+            forward_output(err, FrameKind::Stderr, &writer, end.subscribe())
+        );
+        if let Ok((code, (), ())) = said {
+            send_last_frame(&writer, code.map(|code| (code, String::new()))).await;
+            // A socket closed with something unread is reset, and then the last frames are lost on their way over a slow network.
+            tokio::time::sleep(LINGER).await;
+        }
+    };
+    let let_go = tokio::select! {
+        () = work => false,
+        let_go = forward_input(&mut reader, CommandInput { tty, input, control: &control, blocked: &held }) => let_go,
+        () = wait_for_disconnect(&writer, &held) => false,
+    };
+    let_go.then_some(RunningCommand { stdin: own, stdout, stderr, control })
+}
+
+/// Sends what a stream of the command says: to its end, or when the command has ended, all that it had written by then. However slow the
+/// client reads. An error: the client is gone.
+async fn forward_output(from: Option<&Pipe>, kind: FrameKind, to: &Writer, mut end: watch::Receiver<bool>) -> Result<()> {
+    let Some(from) = from else { return Ok(()) };
+    let mut buffer = vec![0; CHUNK_SIZE];
+    let (mut time_left, mut bytes_left) = (DRAIN_TIMEOUT, MAX_DRAIN_BYTES);
+    while bytes_left > 0 {
+        let read = tokio::select! {
+            // First, since what is there is to be read also after the end.
+            biased;
+            read = from.read(&mut buffer) => read,
+            () = wait_for_exit(&mut end) => {
+                let began = base::env::timer();
+                let read = tokio::time::timeout(time_left, from.read(&mut buffer)).await.unwrap_or(Ok(0));
+                time_left = time_left.saturating_sub(began.elapsed());
+                read
+            }
+        };
+        let Ok(length @ 1..) = read else { return Ok(()) };
+        if *end.borrow() {
+            bytes_left = bytes_left.saturating_sub(length);
+        }
+        write_frame(&mut *to.lock().await, kind, &buffer[..length]).await?;
+    }
+    Ok(())
+}
+
+async fn wait_for_exit(end: &mut watch::Receiver<bool>) {
+    let _ = end.wait_for(|ended| *ended).await;
+}
+
+/// Until a client is gone that nobody hears, since what it sent is `held` up.
+pub async fn wait_for_disconnect(client: &Writer, input_blocked: &AtomicBool) {
+    loop {
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+        if input_blocked.load(Ordering::Relaxed) && write_frame(&mut *client.lock().await, FrameKind::Stdout, &[]).await.is_err()
+        {
+            return;
+        }
+    }
+}
+
+/// Says how it ended, which is the last frame.
+pub async fn send_last_frame(to: &Writer, ended: Result<(i32, String)>) {
+    let sent = match ended {
+        Ok((code, why)) => {
+            let bytes = [&code.to_be_bytes(), why.as_bytes()].concat();
+            write_frame(&mut *to.lock().await, FrameKind::Exit, &bytes).await
+        }
+        Err(error) => {
+            let json = serde_json::to_vec(&error).unwrap_or_default();
+            write_frame(&mut *to.lock().await, FrameKind::Error, &json).await
+        }
+    };
+    if sent.is_ok() {
+        let _ = tokio::io::AsyncWriteExt::shutdown(&mut *to.lock().await).await;
+    }
+}
+
+/// What a command hears.
+struct CommandInput<'a> {
+    tty: Option<&'a Pipe>,
+    input: Option<Pipe>,
+    control: &'a exec::ExecControl,
+    /// It does not take what came.
+    blocked: &'a AtomicBool,
+}
+
+/// Does what the client's frames say, until the client is gone. An empty frame closes the input; a terminal stays open. True: it has let the
+/// command go.
+async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut command: CommandInput<'_>) -> bool {
+    while let Ok(Some((kind, bytes))) = from.next().await {
+        match kind {
+            FrameKind::Stdin if bytes.is_empty() => command.input = None,
+            FrameKind::Stdin => {
+                command.blocked.store(true, Ordering::Relaxed);
+                let written = match command.tty.or(command.input.as_ref()) {
+                    Some(pipe) => pipe.write_all(&bytes).await,
+                    None => Ok(()),
+                };
+                command.blocked.store(false, Ordering::Relaxed);
+                // A command that reads no more is no reason to end.
+                if written.is_err() {
+                    command.input = None;
+                }
+            }
+            FrameKind::Resize if bytes.len() == 4 => {
+                let number = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+                command.tty.into_iter().for_each(|tty| tty.resize(number(0), number(2)));
+            }
+            FrameKind::Signal => bytes.first().into_iter().for_each(|signal| command.control.signal(*signal)),
+            FrameKind::Detach => return true,
+            _ => {}
+        }
+    }
+    false
+}

@@ -1,0 +1,199 @@
+//! `cp`: archives out of and into containers, streamed through a thread each way, or through a worker process.
+
+use super::{ApiQuery, AppState, BUFFERED_CHUNKS, Caller, Instance};
+use crate::{
+    engine::context::AgentContext,
+    files::{
+        archive::{CHUNK_SIZE, ContainerPath, STALL_TIMEOUT, pack, worker},
+        unstarted_container,
+    },
+    http_api::stream_limits::{StreamKind, StreamPermit},
+    pod::run_spec,
+    volumes,
+};
+use api::{
+    error::{Error, Result},
+    primitives::name::{InstanceId, Name},
+    stream::ArchiveQuery,
+};
+use axum::{
+    Json,
+    body::Body,
+    extract::{FromRequestParts, State},
+    response::{IntoResponse, Response},
+};
+use base::supervise::Scope;
+use bytes::{Buf, Bytes};
+use driver::runtime::MountRun;
+use futures_util::StreamExt;
+use http::{header, request::Parts};
+use std::{
+    io::{self, BufWriter, Read, Write},
+    sync::Arc,
+};
+use tokio::{runtime::Handle, sync::mpsc};
+use wire::server::{ApiError, receiver_stream};
+
+/// The instance whose files are asked for, and a place among the copies under way.
+pub struct CopyRequest(InstanceId, StreamPermit);
+
+impl FromRequestParts<Arc<AgentContext>> for CopyRequest {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, ctx: &Arc<AgentContext>) -> Result<Self, ApiError> {
+        let Instance(id) = Instance::from_request_parts(parts, ctx).await?;
+        let Caller(caller) = Caller::from_parts(parts);
+        Ok(Self(id, ctx.stream_limits.acquire(StreamKind::Archives, &caller).await?))
+    }
+}
+
+/// `GET …/archive?path=`
+pub async fn get(
+    State(ctx): AppState,
+    CopyRequest(id, turn): CopyRequest,
+    ApiQuery(place): ApiQuery<ArchiveQuery>,
+) -> Result<Response, ApiError> {
+    let (own, (path, is_shared)) = (place.own, locate(&ctx, id, place).await?);
+    if is_shared {
+        let pieces = worker::pack(path).await?.inspect(move |_| {
+            let _turn = &turn;
+        });
+        return Ok(tar_response(Body::from_stream(pieces)));
+    }
+    let source = Scope::blocking(move || path.source()).await.map_err(Error::failed)??;
+    Ok(archive_response(&ctx.scope, move |to| {
+        let _turn = turn;
+        pack(&source, own, to)
+    }))
+}
+
+/// An answer that a thread writes.
+pub fn archive_response(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Response {
+    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(BUFFERED_CHUNKS);
+    let timers = Handle::current();
+    scope.job(async move {
+        let failed = sender.clone();
+        let written = Scope::blocking(move || {
+            let mut to = BufWriter::with_capacity(CHUNK_SIZE, BodyWriter { to: sender, timers });
+            write(&mut to).and_then(|()| to.flush())
+        });
+        // The reader sees the archive break off, not end.
+        if let Err(error) = written.await.unwrap_or_else(|crashed| Err(io::Error::other(crashed))) {
+            let _ = failed.send(Err(error)).await;
+        }
+    });
+    tar_response(Body::from_stream(receiver_stream(receiver)))
+}
+
+fn tar_response(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, "application/x-tar")], body).into_response()
+}
+
+/// `PUT …/archive?path=`
+pub async fn put(
+    State(ctx): AppState,
+    CopyRequest(id, _turn): CopyRequest,
+    ApiQuery(place): ApiQuery<ArchiveQuery>,
+    body: Body,
+) -> Result<Json<()>, ApiError> {
+    let (path, is_shared) = locate(&ctx, id, place).await?;
+    if is_shared {
+        return Ok(Json(worker::unpack(path, body).await?));
+    }
+    let reader = body_reader(&ctx.scope, body);
+    Ok(Json(Scope::blocking(move || path.unpack(reader)).await.map_err(Error::failed)??))
+}
+
+/// Where the files are, and whether the pod has a shared volume, which may hang.
+async fn locate(ctx: &Arc<AgentContext>, id: InstanceId, query: ArchiveQuery) -> Result<(ContainerPath, bool)> {
+    if query.path.contains('\0') {
+        return Err(Error::usage("a path cannot contain a NUL byte"));
+    }
+    let ctx = Arc::clone(ctx);
+    let found = Scope::blocking(move || {
+        super::select_container(&ctx, id, query.container.clone())?;
+        let is_shared = super::shared_storage::attach_all(&ctx, id)?;
+        unstarted_container::ensure_files(&ctx, id)?;
+        let container = query.container.as_ref();
+        let directory = ctx.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
+        let first = ctx.drivers.inspect.root_host_id(id, container).map_err(|error| Error::failed(error.message))?;
+        let mounts = if directory.starts_with("/proc") { Vec::new() } else { mounts(&ctx, id, container) };
+        Ok((ContainerPath { directory, first, mounts, query }, is_shared))
+    });
+    found.await.map_err(Error::failed)?
+}
+
+fn mounts(ctx: &AgentContext, id: InstanceId, container: Option<&Name>) -> Vec<MountRun> {
+    let state = ctx.lock();
+    let Some(told) = state.desired(id) else { return Vec::new() };
+    let wanted = told.template.containers.iter().find(|own| container.is_none_or(|name| own.name == *name));
+    let Some(wanted) = wanted else { return Vec::new() };
+    // An instance that an older version started has no anonymous volumes yet, and its writable layer has their data.
+    let implied = volumes::implied_mounts(ctx, &state, id, wanted).into_iter().filter(|mount| mount.source.exists());
+    implied.chain(wanted.mounts.iter().map(|mount| run_spec::mount_run(mount, &ctx.volumes))).collect()
+}
+
+/// A body for a thread to read. An error on its way is an error of the reader, so that nothing torn passes for whole.
+pub fn body_reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
+    let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
+    scope.job(async move {
+        let mut pieces = body.into_data_stream();
+        loop {
+            let piece = match tokio::time::timeout(STALL_TIMEOUT, pieces.next()).await {
+                Ok(Some(piece)) => piece.map_err(io::Error::other),
+                Ok(None) => break,
+                Err(_) => Err(stall_error("came")),
+            };
+            let last = piece.is_err();
+            if sender.send(piece).await.is_err() || last {
+                return;
+            }
+        }
+        let _ = sender.send(Ok(Bytes::new())).await;
+    });
+    BodyReader { receiver, chunk: Bytes::new(), ended: false }
+}
+
+struct BodyReader {
+    receiver: mpsc::Receiver<io::Result<Bytes>>,
+    chunk: Bytes,
+    ended: bool,
+}
+
+impl Read for BodyReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() && !self.ended {
+            // Without the empty piece at its end it was cut off.
+            self.chunk = self.receiver.blocking_recv().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
+            self.ended = self.chunk.is_empty();
+        }
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
+    }
+}
+
+/// The writing end of a body.
+struct BodyWriter {
+    to: mpsc::Sender<io::Result<Bytes>>,
+    timers: Handle,
+}
+
+impl Write for BodyWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let taken = async { tokio::time::timeout(STALL_TIMEOUT, self.to.send(Ok(Bytes::copy_from_slice(bytes)))).await };
+        match self.timers.block_on(taken) {
+            Ok(Ok(())) => Ok(bytes.len()),
+            Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
+            Err(_) => Err(stall_error("was taken")),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn stall_error(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("nothing {what} for {} minutes", STALL_TIMEOUT.as_secs() / 60))
+}

@@ -1,0 +1,273 @@
+//! Content by digest, and content on its way in: what other servers and the registry ask for. Answers and refusals are those of
+//! the OCI distribution specification, so that the registry hands them on as they are.
+
+use crate::{
+    engine::context::AgentContext,
+    http_api::{
+        ApiQuery, AppState, Caller, file_copy,
+        stream_limits::{StreamKind, StreamPermit},
+    },
+};
+use api::{
+    error::Error,
+    image::registry::{Code, HeldManifest, MANIFEST_MAX, OciError, Runnable},
+};
+use axum::{
+    Json,
+    body::{Body, to_bytes},
+    extract::{FromRequestParts, Path, Request, State},
+    http::{HeaderMap, HeaderName, Method, StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use base::supervise::Scope;
+use driver::{DriverError, image::BlobSource};
+use serde::Deserialize;
+use std::{
+    io::{Read, Seek as _, SeekFrom},
+    sync::Arc,
+};
+use tokio::io::AsyncReadExt as _;
+use wire::server::RegistryError;
+
+/// Names an upload (distribution project's registry; the specification has it in `Location` only).
+const UPLOAD_ID_HEADER: HeaderName = HeaderName::from_static("docker-upload-uuid");
+/// Pieces of a blob that are read and sent.
+const CHUNK_SIZE: usize = 256 << 10;
+
+type RegistryResult<T> = Result<T, RegistryError>;
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, OciError> + Send + 'static) -> Result<T, OciError> {
+    Scope::blocking(work).await.unwrap_or_else(|crashed| Err(OciError::new(Code::Unknown, crashed)))
+}
+
+/// `GET /v1/blobs/{digest}`, whole or one range of it. `HEAD` keeps it here for a while.
+pub async fn blob(
+    State(ctx): AppState,
+    method: Method,
+    Path(digest): Path<String>,
+    headers: HeaderMap,
+) -> RegistryResult<Response> {
+    let missing = |error: DriverError| OciError::new(Code::BlobUnknown, error.message);
+    let opened = blocking(move || {
+        let size = if method == Method::HEAD { ctx.drivers.content.size(&digest) } else { None };
+        let file = ctx.drivers.images.blob(&digest).map_err(missing)?;
+        let length = size.or_else(|| file.metadata().ok().map(|meta| meta.len())).unwrap_or_default();
+        Ok((length, file))
+    });
+    let (length, mut file) = opened.await?;
+    let all = [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::ACCEPT_RANGES, "bytes".to_owned())];
+    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok()).and_then(|range| parse_range(range, length));
+    let (status, from, to) = match range {
+        None => (StatusCode::OK, 0, length),
+        Some(Some((from, to))) => (StatusCode::PARTIAL_CONTENT, from, to),
+        Some(None) => {
+            let refused = RegistryError(OciError::new(Code::BlobUploadInvalid, format!("the blob has only {length} bytes")));
+            return Ok(([(header::CONTENT_RANGE, format!("bytes */{length}"))], refused).into_response());
+        }
+    };
+    file.seek(SeekFrom::Start(from)).map_err(|error| OciError::new(Code::Unknown, format!("cannot read the blob: {error}")))?;
+    let stream = tokio_util::io::ReaderStream::with_capacity(tokio::fs::File::from_std(file).take(to - from), CHUNK_SIZE);
+    let mut answer =
+        (status, all, [(header::CONTENT_LENGTH, (to - from).to_string())], Body::from_stream(stream)).into_response();
+    if status == StatusCode::PARTIAL_CONTENT
+        && let Ok(value) = format!("bytes {from}-{}/{length}", to - 1).parse()
+    {
+        answer.headers_mut().insert(header::CONTENT_RANGE, value);
+    }
+    Ok(answer)
+}
+
+/// A `Range` header (RFC 9110, section 14.2) as a half-open range. None: to be passed over. `Some(None)`: cannot be satisfied.
+fn parse_range(text: &str, length: u64) -> Option<Option<(u64, u64)>> {
+    let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
+    if first.is_empty() {
+        let count: u64 = last.parse().ok()?;
+        return Some((count > 0 && length > 0).then(|| (length.saturating_sub(count), length)));
+    }
+    let first: u64 = first.parse().ok()?;
+    let end = if last.is_empty() { length } else { last.parse::<u64>().ok()?.saturating_add(1).min(length) };
+    if !last.is_empty() && end <= first && first < length {
+        return None;
+    }
+    Some((first < length).then_some((first, end)))
+}
+
+/// `DELETE /v1/blobs/{digest}`
+pub async fn discard(State(ctx): AppState, Path(digest): Path<String>) -> RegistryResult<StatusCode> {
+    let done = blocking(move || {
+        let unknown = || OciError::new(Code::BlobUnknown, format!("there is no blob {digest}"));
+        ctx.drivers.content.size(&digest).ok_or_else(unknown)?;
+        ctx.drivers.content.discard(&digest)
+    });
+    done.await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// `POST /v1/uploads`
+pub async fn start_upload(State(ctx): AppState) -> RegistryResult<Response> {
+    let upload = blocking(move || ctx.drivers.content.begin()).await?;
+    Ok(progress_response(StatusCode::ACCEPTED, &upload, 0))
+}
+
+/// `GET /v1/uploads/{upload}`
+pub async fn upload_status(State(ctx): AppState, Path(upload): Path<String>) -> RegistryResult<Response> {
+    let asked = upload.clone();
+    let received = blocking(move || ctx.drivers.content.received(&asked)).await?;
+    Ok(progress_response(StatusCode::NO_CONTENT, &upload, received))
+}
+
+/// How far an upload is: the last byte that is here, and 0 as well when there is none.
+fn progress_response(status: StatusCode, upload: &str, received: u64) -> Response {
+    let range = format!("0-{}", received.saturating_sub(1));
+    (status, [(header::RANGE, range), (UPLOAD_ID_HEADER, upload.to_owned()), (header::CONTENT_LENGTH, "0".to_owned())])
+        .into_response()
+}
+
+/// Where a piece says it begins; it must have the length it says as well.
+fn chunk_offset(headers: &HeaderMap) -> Result<Option<u64>, OciError> {
+    let Some(range) = headers.get(header::CONTENT_RANGE) else { return Ok(None) };
+    let bad = || OciError::new(Code::BlobUploadInvalid, "the Content-Range is not <first byte>-<last byte>");
+    let text = range.to_str().map_err(|_| bad())?;
+    let text = text.strip_prefix("bytes ").unwrap_or(text);
+    let (first, last) = text.split('/').next().and_then(|range| range.split_once('-')).ok_or_else(bad)?;
+    let (first, last): (u64, u64) = (first.trim().parse().map_err(|_| bad())?, last.trim().parse().map_err(|_| bad())?);
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+    match last.checked_sub(first).map(|more| more.saturating_add(1)) {
+        Some(declared) if length.is_none_or(|length| length == declared) => Ok(Some(first)),
+        _ => Err(OciError::new(Code::BlobUploadInvalid, "the Content-Range does not fit the length of the piece")),
+    }
+}
+
+/// The upload that a piece is for, and the piece's place among those that come.
+pub struct UploadChunk(String, StreamPermit);
+
+impl FromRequestParts<Arc<AgentContext>> for UploadChunk {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, ctx: &Arc<AgentContext>) -> Result<Self, Response> {
+        let Path(upload) = Path::<String>::from_request_parts(parts, ctx).await.map_err(IntoResponse::into_response)?;
+        let Caller(caller) = Caller::from_parts(parts);
+        let turn = ctx.stream_limits.acquire(StreamKind::Uploads, &caller).await;
+        let busy = |error: Error| RegistryError(OciError::new(Code::Toomanyrequests, error.message)).into_response();
+        Ok(Self(upload, turn.map_err(busy)?))
+    }
+}
+
+/// `PATCH /v1/uploads/{upload}`
+pub async fn append(
+    State(ctx): AppState,
+    UploadChunk(upload, _turn): UploadChunk,
+    headers: HeaderMap,
+    body: Body,
+) -> RegistryResult<Response> {
+    let at = chunk_offset(&headers)?;
+    let (mut bytes, asked) = (file_copy::body_reader(&ctx.scope, body), upload.clone());
+    let received = blocking(move || ctx.drivers.content.append(&asked, at, &mut bytes)).await?;
+    Ok(progress_response(StatusCode::ACCEPTED, &upload, received))
+}
+
+/// Which digest an upload must have.
+#[derive(Deserialize)]
+pub struct FinishQuery {
+    #[serde(default)]
+    digest: String,
+}
+
+/// `PUT /v1/uploads/{upload}?digest=`, with a last piece or without
+pub async fn finish(
+    State(ctx): AppState,
+    UploadChunk(upload, _turn): UploadChunk,
+    ApiQuery(wanted): ApiQuery<FinishQuery>,
+    piece: Request,
+) -> RegistryResult<StatusCode> {
+    let at = chunk_offset(piece.headers())?;
+    let mut bytes = file_copy::body_reader(&ctx.scope, piece.into_body());
+    let done = blocking(move || {
+        let content = &ctx.drivers.content;
+        content.append(&upload, at, &mut bytes)?;
+        content.finish(&upload, &wanted.digest)
+    });
+    done.await?;
+    Ok(StatusCode::CREATED)
+}
+
+/// `DELETE /v1/uploads/{upload}`
+pub async fn cancel(State(ctx): AppState, Path(upload): Path<String>) -> RegistryResult<StatusCode> {
+    blocking(move || ctx.drivers.content.cancel(&upload)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /v1/manifests`: kept as it came. An image is unpacked at once, so that its first container need not wait.
+pub async fn put_manifest(State(ctx): AppState, headers: HeaderMap, body: Body) -> RegistryResult<Json<HeldManifest>> {
+    let large = |_| OciError::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
+    let bytes = to_bytes(body, MANIFEST_MAX).await.map_err(large)?;
+    let media_type = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default().to_owned();
+    let content = Arc::clone(&ctx.drivers.content);
+    let held = blocking(move || content.hold(&bytes, &media_type)).await?;
+    if let Runnable::Image { digest, .. } = &held.runs {
+        let (unpacking, digest) = (Arc::clone(&ctx), digest.clone());
+        ctx.scope.job(async move { unpack(unpacking, digest).await });
+    }
+    Ok(Json(held))
+}
+
+/// All of it is here: there is nobody else to ask.
+struct LocalOnly;
+
+impl BlobSource for LocalOnly {
+    fn open(&self, _image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
+        Err(DriverError::fatal(format!("{digest} is not here")))
+    }
+}
+
+async fn unpack(ctx: Arc<AgentContext>, digest: String) {
+    let Ok(_turn) = ctx.pulls.acquire().await else { return };
+    let content = Arc::clone(&ctx.content).read_owned().await;
+    let (images, asked) = (Arc::clone(&ctx.drivers.images), digest.clone());
+    let unpacked = Scope::blocking(move || {
+        let _content = content;
+        images.ensure(&asked, &LocalOnly, &|_| {})
+    });
+    match unpacked.await.unwrap_or_else(|crashed| Err(DriverError::fatal(crashed))) {
+        Ok(image) => {
+            ctx.lock().images.insert(image.digest.clone(), Arc::new(image));
+            ctx.dirty.wake();
+            ctx.wake_all_workers();
+        }
+        // Whoever runs it is told so then.
+        Err(error) => tracing::warn!(digest, %error, "an image that was pushed cannot be unpacked"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_of_blobs() {
+        assert_eq!(parse_range("bytes=0-", 10), Some(Some((0, 10))));
+        assert_eq!(parse_range("bytes=3-5", 10), Some(Some((3, 6))));
+        assert_eq!(parse_range("bytes=3-50", 10), Some(Some((3, 10))));
+        assert_eq!(parse_range("bytes=-4", 10), Some(Some((6, 10))));
+        assert_eq!(parse_range("bytes=-40", 10), Some(Some((0, 10))));
+        assert_eq!(parse_range("bytes=10-", 10), Some(None));
+        assert_eq!(parse_range("bytes=-0", 10), Some(None));
+        for passed_over in ["bytes=5-3", "lines=1-2", "bytes=x-", "bytes=", "bytes=1-2,4-5"] {
+            assert_eq!(parse_range(passed_over, 10), None, "{passed_over}");
+        }
+    }
+
+    #[test]
+    fn the_chunk_offset_is_read_from_content_range() {
+        let headers = |range: &str, length: &str| {
+            let pair = |name, value: &str| (name, value.parse().unwrap());
+            HeaderMap::from_iter([pair(header::CONTENT_RANGE, range), pair(header::CONTENT_LENGTH, length)])
+        };
+        assert_eq!(chunk_offset(&HeaderMap::new()), Ok(None));
+        assert_eq!(chunk_offset(&headers("0-9", "10")), Ok(Some(0)));
+        assert_eq!(chunk_offset(&headers("bytes 10-19/*", "10")), Ok(Some(10)));
+        for (range, length) in [("0-9", "9"), ("9-0", "10"), ("x", "1"), ("1-", "1")] {
+            assert_eq!(chunk_offset(&headers(range, length)).unwrap_err().code, Code::BlobUploadInvalid, "{range}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Images built here.
+
+use crate::{
+    engine::context::AgentContext,
+    http_api::{AppState, file_copy, images},
+};
+use api::{error::Result, image::ImageProgress};
+use axum::{body::Body, extract::State, response::Response};
+use driver::{DriverError, image::BlobSource};
+use std::{io::Read, sync::Arc};
+use wire::server::ApiError;
+
+/// `POST /v1/images:build`; an archive as in `api::build`. The record that is answered has no name of the cluster's: that is given
+/// by who asked.
+pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiError> {
+    let mut archive = file_copy::body_reader(&ctx.scope, body);
+    let (source, shared) = (source(&ctx), Arc::clone(&ctx));
+    images::stream_cancellable_task(&ctx, &ctx.image_tasks, move |progress, given_up| {
+        let image = shared.drivers.builder.build(&mut archive, source.as_ref(), progress, given_up)?;
+        let record = images::register_image(&shared, "build".to_owned(), image);
+        Ok(ImageProgress::Done { image: Box::new(record) })
+    })
+}
+
+/// Where images come from that are not here.
+fn source(ctx: &AgentContext) -> Arc<dyn BlobSource> {
+    let assignment = ctx.lock().assignment.clone();
+    assignment.map_or_else(|| Arc::new(NoPeers) as Arc<dyn BlobSource>, |assignment| (ctx.sources)(&assignment))
+}
+
+/// Before the first assignment nobody is known.
+struct NoPeers;
+
+impl BlobSource for NoPeers {
+    fn open(&self, _image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
+        Err(DriverError::retryable(format!("{digest} is not here, and no other server is known yet")))
+    }
+}

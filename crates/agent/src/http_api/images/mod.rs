@@ -1,0 +1,343 @@
+//! Images that people bring to this server, and that go from it.
+
+pub mod blobs;
+pub mod build;
+pub mod commit;
+
+use super::{ApiQuery, AppState, Caller, file_copy};
+use crate::{engine::context::AgentContext, http_api::stream_limits::StreamKind};
+use api::{
+    error::{Error, Reason, Result},
+    image::{HistoryEntry, ImageProgress, ImageRecord, LocalImage, normalise, updates::TagCheck},
+    primitives::quantity::Timestamp,
+    view::{ArchiveFormat, BootstrapRequest, LoginRequest, PullRequest, PushRequest},
+};
+use axum::{
+    Json,
+    body::Body,
+    extract::{Path, State},
+    response::Response,
+};
+use base::supervise::Scope;
+use driver::{
+    Images,
+    build::IsCancelled,
+    image::{Progress, PrunedContent},
+};
+use serde::Deserialize;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, OwnedSemaphorePermit, RwLock, Semaphore, mpsc};
+use wire::server::{self, ApiError, ndjson, ndjson_results, receiver_stream};
+
+/// Lines of progress on their way; more are left out, never the last.
+const PROGRESS_QUEUE_LEN: usize = 64;
+/// Of waiting that is over sooner nothing is said.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_millis(300);
+/// Removing one image waits so long for a moment when none is on its way, since somebody waits for it; the next prune takes what stays.
+const DELETE_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+/// And removing all that nobody needs so long: less than a manager waits for it.
+const PRUNE_LOCK_TIMEOUT: Duration = Duration::from_secs(20);
+/// And looks so often.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Name of an archive that comes.
+#[derive(Deserialize)]
+pub struct ImportQuery {
+    name: String,
+}
+
+/// `POST /v1/images:import?name=`
+pub async fn import(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, body: Body) -> Result<Response, ApiError> {
+    let name = normalise(&asked.name)?;
+    let mut archive = file_copy::body_reader(&ctx.scope, body);
+    create_image(ctx, name, move |images, progress| images.import(&mut archive, &asked.name, progress))
+}
+
+/// `POST /v1/images:load?name=`: every image of an archive; one that has no name gets this
+pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, body: Body) -> Result<Response, ApiError> {
+    let mut archive = file_copy::body_reader(&ctx.scope, body);
+    let own = Arc::clone(&ctx);
+    stream_task(&ctx, move |progress| {
+        let loaded = own.drivers.images.load(&mut archive, &asked.name, progress);
+        let loaded = loaded.map_err(|error| Error::failed(error.message))?;
+        let named = loaded.into_iter().flat_map(|one| one.names.into_iter().map(move |name| (name, one.image.clone())));
+        Ok(ImageProgress::Loaded { images: named.map(|(name, image)| register_image(&own, name, image)).collect() })
+    })
+}
+
+/// `POST /v1/images:pull`
+pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Response, ApiError> {
+    let name = normalise(&asked.image)?;
+    let own = Arc::clone(&ctx);
+    stream_task(&ctx, move |progress| {
+        let image = own.drivers.images.pull(&asked, progress).map_err(|error| match error.retryable {
+            true => Error::failed(error.message).with_reason(Reason::Temporary),
+            false => Error::failed(error.message),
+        })?;
+        Ok(ImageProgress::Done { image: Box::new(register_image(&own, name, image)) })
+    })
+}
+
+/// `POST /v1/images:tags`
+pub async fn tags(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Json<Vec<String>>, ApiError> {
+    let content = Arc::clone(&ctx.drivers.content);
+    let tags = Scope::blocking(move || content.tags(&asked)).await.map_err(Error::failed)?;
+    tags.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+}
+
+/// `POST /v1/images:check`
+pub async fn check(State(ctx): AppState, server::Body(asked): server::Body<TagCheck>) -> Result<Json<Option<String>>, ApiError> {
+    let content = Arc::clone(&ctx.drivers.content);
+    let digest = Scope::blocking(move || content.changed(&asked.pull, &asked.known)).await.map_err(Error::failed)?;
+    digest.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+}
+
+/// `POST /v1/images:bootstrap`
+pub async fn bootstrap(State(ctx): AppState, server::Body(asked): server::Body<BootstrapRequest>) -> Result<Response, ApiError> {
+    let name = asked.name.clone().unwrap_or_else(|| format!("{}/{}", asked.distribution, asked.release));
+    let name = normalise(&name)?;
+    create_image(ctx, name, move |images, progress| images.bootstrap(&asked, progress))
+}
+
+/// `POST /v1/images:push`; the image by its digest
+pub async fn push(State(ctx): AppState, server::Body(asked): server::Body<PushRequest>) -> Result<Response, ApiError> {
+    let content = Arc::clone(&ctx.drivers.content);
+    let pushed = move |progress: Progress<'_>| {
+        let digest = content.push(&asked, progress).map_err(|error| Error::failed(error.message))?;
+        Ok(ImageProgress::Pushed { digest })
+    };
+    stream_task(&ctx, pushed)
+}
+
+/// `POST /v1/images:login`: whether a registry takes it, asked from where images are pulled
+pub async fn login(State(ctx): AppState, server::Body(asked): server::Body<LoginRequest>) -> Result<Json<()>, ApiError> {
+    let content = Arc::clone(&ctx.drivers.content);
+    let told = Scope::blocking(move || content.login(&asked)).await.map_err(Error::failed)?;
+    told.map(Json).map_err(|error| Error::failed(error.message).into())
+}
+
+/// `POST /v1/images/{digest}/fetch`: a copy, for safety, from a server that has it
+pub async fn fetch(State(ctx): AppState, Path(digest): Path<String>) -> Result<Response, ApiError> {
+    let assignment = ctx.lock().assignment.clone();
+    let assignment = assignment.ok_or_else(|| Error::conflict("this server has not been told yet which others there are"))?;
+    let source = ctx.copies.source((ctx.sources)(&assignment));
+    let fetched = image_task(&ctx, digest.clone(), move |images, progress| images.ensure(&digest, &source, progress));
+    // Nobody asked for it, so it takes the place of nothing that somebody asks for.
+    stream_cancellable_task(&ctx, &ctx.copy_tasks, |progress, _| fetched(progress))
+}
+
+/// How an image leaves.
+#[derive(Deserialize)]
+pub struct ExportQuery {
+    name: String,
+    #[serde(default)]
+    format: ArchiveFormat,
+}
+
+/// `GET /v1/images/{digest}/export?name=&format=`
+pub async fn export(
+    State(ctx): AppState,
+    Path(digest): Path<String>,
+    Caller(caller): Caller,
+    ApiQuery(asked): ApiQuery<ExportQuery>,
+) -> Result<Response, ApiError> {
+    let turn = ctx.stream_limits.acquire(StreamKind::Archives, &caller).await?;
+    let content = Arc::clone(&ctx.drivers.content);
+    if content.size(&digest).is_none() {
+        return Err(ApiError(Error::not_found(format!("{digest} is not in the image store of server {}", ctx.server))));
+    }
+    Ok(file_copy::archive_response(&ctx.scope, move |to| {
+        let _turn = turn;
+        content.export(&digest, &asked.name, asked.format, to).map_err(std::io::Error::other)
+    }))
+}
+
+/// `GET /v1/images/{digest}/history`
+pub async fn history(State(ctx): AppState, Path(digest): Path<String>) -> Result<Json<Vec<HistoryEntry>>, ApiError> {
+    let content = Arc::clone(&ctx.drivers.content);
+    let told = Scope::blocking(move || content.history(&digest)).await.map_err(Error::failed)?;
+    Ok(Json(told.map_err(|error| Error::failed(error.message))?))
+}
+
+/// Does it on a thread, with progress; the last line is the record or the error.
+pub fn create_image<F>(ctx: Arc<AgentContext>, name: String, make: F) -> Result<Response, ApiError>
+where
+    F: FnOnce(&dyn Images, Progress<'_>) -> driver::Result<LocalImage> + Send + 'static,
+{
+    stream_task(&ctx, image_task(&ctx, name, make))
+}
+
+fn image_task<F>(
+    ctx: &Arc<AgentContext>,
+    name: String,
+    make: F,
+) -> impl FnOnce(Progress<'_>) -> Result<ImageProgress> + Send + use<F>
+where
+    F: FnOnce(&dyn Images, Progress<'_>) -> driver::Result<LocalImage> + Send + 'static,
+{
+    let ctx = Arc::clone(ctx);
+    move |progress| {
+        let image = make(ctx.drivers.images.as_ref(), progress).map_err(|error| Error::failed(error.message))?;
+        Ok(ImageProgress::Done { image: Box::new(register_image(&ctx, name, image)) })
+    }
+}
+
+/// Does something with images on a thread, with progress; the last line is its end.
+fn stream_task<F>(ctx: &Arc<AgentContext>, work: F) -> Result<Response, ApiError>
+where
+    F: FnOnce(Progress<'_>) -> Result<ImageProgress> + Send + 'static,
+{
+    stream_cancellable_task(ctx, &ctx.image_tasks, |progress, _| work(progress))
+}
+
+/// The same, in one of these places, for work that may ask whether anybody still listens. Steps and what they say are not left out:
+/// who reads slowly makes the work wait. It waits for its turn, and says so.
+pub fn stream_cancellable_task<F>(ctx: &Arc<AgentContext>, permits: &Arc<Semaphore>, work: F) -> Result<Response, ApiError>
+where
+    F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
+{
+    let (sender, receiver) = mpsc::channel(PROGRESS_QUEUE_LEN);
+    let (places, content) = (Arc::clone(permits), Arc::clone(&ctx.content));
+    ctx.scope.job(async move {
+        let (last, listener) = (sender.clone(), sender.clone());
+        let Some(turn) = acquire_permit(places, content, &sender).await else { return };
+        let progress = move |line: ImageProgress| {
+            let _ = match line {
+                ImageProgress::Step { .. } | ImageProgress::Output { .. } => sender.blocking_send(line).is_ok(),
+                line => sender.try_send(line).is_ok(),
+            };
+        };
+        let gone = move || listener.is_closed();
+        let done = Scope::blocking(move || with_permit(turn, || work(&progress, &gone))).await;
+        let line = done.unwrap_or_else(|crashed| Err(Error::failed(crashed)));
+        let _ = last.send(line.unwrap_or_else(|error| ImageProgress::Failed { error })).await;
+    });
+    Ok(ndjson(receiver_stream(receiver)))
+}
+
+/// A place, while no content is being removed.
+type TaskPermit = (OwnedSemaphorePermit, OwnedRwLockReadGuard<()>);
+
+/// Waits for a place, in the order of asking. None when whoever asked is gone.
+async fn acquire_permit(
+    permits: Arc<Semaphore>,
+    content: Arc<RwLock<()>>,
+    client: &mpsc::Sender<ImageProgress>,
+) -> Option<TaskPermit> {
+    let free = async {
+        let place = permits.acquire_owned().await.ok()?;
+        Some((place, content.read_owned().await))
+    };
+    tokio::pin!(free);
+    tokio::select! {
+        biased;
+        turn = &mut free => return turn,
+        () = tokio::time::sleep(WAIT_NOTICE_DELAY) => {}
+    }
+    let message = "waiting for other work on images of this server".to_owned();
+    let _ = client.try_send(ImageProgress::Waiting { message });
+    tokio::select! {
+        turn = &mut free => turn,
+        () = client.closed() => None,
+    }
+}
+
+fn with_permit<T>(_turn: TaskPermit, work: impl FnOnce() -> T) -> T {
+    work()
+}
+
+/// An image is here: it is reported from now on, and whoever waits for it goes on.
+pub fn register_image(ctx: &Arc<AgentContext>, name: String, image: LocalImage) -> ImageRecord {
+    let record = ImageRecord {
+        name,
+        digest: image.digest.clone(),
+        size: image.size,
+        config: image.config.clone(),
+        created: Timestamp(base::env::now_millis()),
+        index: image.index.clone(),
+        unusable: None,
+        pulled: None,
+    };
+    ctx.lock().images.insert(image.digest.clone(), Arc::new(image));
+    ctx.dirty.wake();
+    ctx.wake_all_workers();
+    record
+}
+
+/// `DELETE /v1/images/{digest}`: refused while an instance here needs it.
+pub async fn delete(State(ctx): AppState, Path(digest): Path<String>) -> Result<Json<()>, ApiError> {
+    let alone = lock_content(&ctx, DELETE_LOCK_TIMEOUT).await?;
+    require_unused(&ctx, &digest)?;
+    let drivers = ctx.drivers.clone();
+    let gone = digest.clone();
+    let kept = Scope::blocking(move || {
+        let here = drivers.images.list()?.into_iter().map(|image| image.digest);
+        Ok::<_, driver::DriverError>(here.chain(drivers.content.held()).filter(|kept| *kept != gone).collect::<Vec<_>>())
+    });
+    let kept = kept.await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))?;
+    let swept = unlist_images(&ctx, kept, alone).await?;
+    let freed = delete_files(move || swept.discard()).await?;
+    tracing::info!(digest, freed, "image removed");
+    Ok(Json(()))
+}
+
+/// `POST /v1/images:prune`: of all images, only these stay, and those that instances here need. The answer begins when the others
+/// are out of sight; its one line, the bytes that went, comes when they are off the disk.
+pub async fn prune(State(ctx): AppState, server::Body(mut keep): server::Body<Vec<String>>) -> Result<Response, ApiError> {
+    let alone = lock_content(&ctx, PRUNE_LOCK_TIMEOUT).await?;
+    if let Some(assignment) = ctx.lock().assignment.as_ref() {
+        keep.extend(assignment.templates.values().flat_map(|template| crate::pod::run_spec::digests(template)));
+    }
+    let swept = unlist_images(&ctx, keep, alone).await?;
+    let builder = Arc::clone(&ctx.drivers.builder);
+    let (sender, receiver) = mpsc::channel(1);
+    ctx.scope.job(async move {
+        let freed = delete_files(move || Ok(swept.discard()? + builder.prune()?)).await;
+        let _ = sender.send(freed).await;
+    });
+    Ok(ndjson_results(receiver_stream(receiver)))
+}
+
+async fn delete_files(work: impl FnOnce() -> driver::Result<u64> + Send + 'static) -> Result<u64> {
+    Scope::blocking(work).await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))
+}
+
+/// The right to remove content: nothing is on its way. Copies that nobody asked for are given up. Whoever brings something meanwhile
+/// does not wait for this: a gap between such works is waited for.
+async fn lock_content(ctx: &AgentContext, timeout: Duration) -> Result<OwnedRwLockWriteGuard<()>> {
+    let gap = async {
+        loop {
+            if let Ok(alone) = Arc::clone(&ctx.content).try_write_owned() {
+                return alone;
+            }
+            ctx.copies.cancel_all();
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+        }
+    };
+    let busy = |_| Error::conflict("images are on their way to this server: try again when they are here");
+    tokio::time::timeout(timeout, gap).await.map_err(busy)
+}
+
+/// Takes all but these out of sight. Images may come again when this is done.
+async fn unlist_images(ctx: &Arc<AgentContext>, kept: Vec<String>, lock: OwnedRwLockWriteGuard<()>) -> Result<PrunedContent> {
+    let shared = Arc::clone(ctx);
+    let swept = Scope::blocking(move || {
+        let _alone = lock;
+        let swept = shared.drivers.images.prune(&kept)?;
+        let left = shared.drivers.images.list()?;
+        shared.lock().images.retain(|digest, _| left.iter().any(|image| image.digest == *digest));
+        Ok::<_, driver::DriverError>(swept)
+    });
+    let swept = swept.await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))?;
+    ctx.dirty.wake();
+    Ok(swept)
+}
+
+fn require_unused(ctx: &AgentContext, digest: &str) -> Result<()> {
+    let state = ctx.lock();
+    let Some(assignment) = state.assignment.as_ref() else { return Ok(()) };
+    let needs = |template: &api::spec::PodTemplate| template.containers.iter().any(|c| c.image.digest.as_deref() == Some(digest));
+    let user =
+        assignment.pods.values().find(|pod| assignment.templates.get(&pod.template).is_some_and(|template| needs(template)));
+    user.map_or(Ok(()), |pod| Err(Error::conflict(format!("{digest} is needed by {} on this server", pod.display))))
+}

@@ -1,0 +1,185 @@
+//! Root's socket for this server's own containers. It has the manager's paths for lists, logs and `exec`, so the command line can use it
+//! while the manager is unreachable. It changes nothing that the manager stores.
+//!
+//! It is separate from the manager's socket, so that no API client takes one server's list for the cluster's.
+
+mod view;
+
+use super::{ApiQuery, Caller, Instance, exec_session, logs_and_stats, previous_logs};
+use crate::{
+    engine::{Engine, context::AgentContext},
+    manager::outage::Contact,
+};
+use api::{
+    error::{Error, Result},
+    path::{CONTAINERS, SERVERS, STATS},
+    plan::Wanted,
+    primitives::{
+        name::{InstanceId, Name, Target},
+        quantity::Timestamp,
+    },
+    report::Phase,
+    stream::LogQuery,
+    view::{ContainerDetail, ContainerView, StatsView},
+};
+use axum::{
+    Json, Router,
+    extract::{Path, Request, State},
+    response::Response,
+    routing::{get, post},
+};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use wire::{
+    client::outage::{self, Outage},
+    server::ApiError,
+};
+
+/// Silence of the manager after which commands stop waiting for it. A manager that is only restarted is back sooner.
+const OUTAGE_AFTER: Duration = Duration::from_secs(3);
+
+/// The state of the handlers.
+#[derive(Clone)]
+struct LocalState {
+    ctx: Arc<AgentContext>,
+    contact: Arc<Contact>,
+    manager: SocketAddr,
+}
+
+type ApiResult<T> = Result<T, ApiError>;
+
+/// The routes of the socket. Every other request gets the error that names the manager.
+pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Router {
+    let one = format!("{CONTAINERS}/{{target}}");
+    let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
+    Router::new()
+        .route(outage::PATH, get(outage_status))
+        .route(CONTAINERS, get(list))
+        .route(&one, get(show))
+        .route(&format!("{one}/detail"), get(show))
+        .route(&format!("{one}/logs"), get(logs))
+        .route(&format!("{one}/exec"), post(exec))
+        .route(&format!("{SERVERS}/{{name}}"), get(server))
+        .route(STATS, get(stats))
+        .fallback(refuse)
+        .method_not_allowed_fallback(refuse)
+        .with_state(LocalState { ctx: Arc::clone(&engine.0), contact, manager })
+}
+
+impl LocalState {
+    fn manager_down(&self) -> Error {
+        let (own, assignment) = (&self.ctx.server, self.ctx.lock().assignment.clone());
+        let error = if self.manager.ip().is_loopback() {
+            let hint = format!("read {}/log/manager.log, then restart it: systemctl restart roost", api::path::STATE_DIR);
+            outage::manager_down(Some(own), "this server").hint(hint)
+        } else {
+            let peer = assignment
+                .iter()
+                .flat_map(|assignment| &assignment.network.peers)
+                .find(|peer| peer.underlay == self.manager.ip());
+            outage::manager_down(peer.map(|peer| &peer.name), &self.manager.to_string())
+        };
+        error.detail(format!("containers keep running; ls, ps, logs and exec work for those of this server, {own}"))
+    }
+
+    /// The error for something that this server does not have. It may exist on another one.
+    fn not_here(&self, what: &str) -> Error {
+        let error = self.manager_down();
+        Error { message: format!("{what} is not on this server, and {}", error.message), ..error }
+    }
+
+    fn containers(&self) -> Vec<ContainerDetail> {
+        view::containers(&self.ctx.server, &self.ctx.lock())
+    }
+
+    /// The instance that a target means: a container, a job's slot, or a job's only instance here.
+    fn resolve(&self, text: &str) -> Result<(InstanceId, ContainerDetail)> {
+        let target: Target = text.parse()?;
+        let name = Target { server: None, ..target.clone() }.to_string();
+        let mut all = self.containers();
+        all.retain(|_| target.server.as_ref().is_none_or(|server| *server == self.ctx.server));
+        let is_named = all.iter().any(|one| one.view.name == name);
+        all.retain(
+            |one| if is_named { one.view.name == name } else { one.view.job.as_ref().is_some_and(|job| job.as_str() == name) },
+        );
+        // During an upgrade a slot has two instances. The one that serves is meant, and otherwise the newest.
+        let is_running =
+            |view: &ContainerView| view.wanted == Some(Wanted::Run) && view.state == api::view::InstanceState::Running;
+        let is_ready = |view: &ContainerView| is_running(view) && view.health == Some(api::report::Health::Healthy);
+        all.sort_by_key(|one| (one.view.slot, !is_ready(&one.view), std::cmp::Reverse(one.view.id)));
+        all.dedup_by_key(|one| one.view.slot);
+        if all.len() > 1 {
+            let names: Vec<_> = all.iter().take(10).map(|one| one.view.name.as_str()).collect();
+            let error = Error::usage(format!("{target} has {} instances on this server: say which", all.len()));
+            return Err(error.hint(format!("one of {}", names.join(", "))));
+        }
+        all.pop().and_then(|one| Some((one.view.id?, one))).ok_or_else(|| self.not_here(&target.to_string()))
+    }
+}
+
+async fn outage_status(State(local): State<LocalState>) -> Json<Option<Outage>> {
+    let is_down = local.contact.silence() >= OUTAGE_AFTER;
+    Json(is_down.then(|| Outage { server: local.ctx.server.clone(), error: local.manager_down() }))
+}
+
+async fn list(State(local): State<LocalState>) -> Json<Vec<ContainerView>> {
+    Json(local.containers().into_iter().map(|one| one.view).collect())
+}
+
+async fn show(State(local): State<LocalState>, Path(target): Path<String>) -> ApiResult<Json<ContainerDetail>> {
+    Ok(Json(local.resolve(&target)?.1))
+}
+
+/// Confirms that a name is this server's, for `ls s2:`.
+async fn server(State(local): State<LocalState>, Path(name): Path<Name>) -> ApiResult<Json<()>> {
+    if name == local.ctx.server { Ok(Json(())) } else { Err(local.manager_down().into()) }
+}
+
+async fn stats(State(local): State<LocalState>, past: ApiQuery<logs_and_stats::StatsQuery>) -> ApiResult<Json<Vec<StatsView>>> {
+    let Json(mut used) = logs_and_stats::stats(State(Arc::clone(&local.ctx)), past).await?;
+    let at = Timestamp(base::env::now_millis());
+    let row = |one: ContainerDetail| {
+        let used = used.remove(&one.view.id?)?;
+        let memory_limit = Some(one.template.memory()).filter(|limit| limit.0 > 0);
+        Some(StatsView {
+            name: one.view.name,
+            server: one.view.server?,
+            stats: used.now,
+            memory_limit,
+            at,
+            samples: used.samples,
+        })
+    };
+    Ok(Json(local.containers().into_iter().filter_map(row).collect()))
+}
+
+async fn logs(
+    State(local): State<LocalState>,
+    Path(text): Path<String>,
+    caller: Caller,
+    query: ApiQuery<LogQuery>,
+) -> ApiResult<Response> {
+    let (ctx, target) = (Arc::clone(&local.ctx), text.parse::<Target>()?);
+    if query.0.previous && target.slot.is_some() {
+        let (root, name) =
+            (ctx.state_dir.join(crate::logs::previous::PREVIOUS_LOGS_DIR), Target { server: None, ..target }.to_string());
+        let found =
+            base::supervise::Scope::blocking(move || crate::logs::previous::find(&root, &name)).await.map_err(Error::failed)?;
+        let id = found.ok_or_else(|| local.not_here(&format!("the previous log of {text}")))?;
+        return previous_logs::logs(State(ctx), Path(id), caller, query).await;
+    }
+    let (id, _) = local.resolve(&text)?;
+    logs_and_stats::logs(State(ctx), Instance(id), caller, query).await
+}
+
+async fn exec(
+    State(local): State<LocalState>,
+    Path(target): Path<String>,
+    caller: Caller,
+    request: Request,
+) -> ApiResult<Response> {
+    let (id, found) = local.resolve(&target)?;
+    if found.view.phase == Some(Phase::Frozen) {
+        return Err(Error::conflict(format!("container {target} is frozen")).into());
+    }
+    Ok(exec_session::exec(State(local.ctx), Instance(id), caller, request).await)
+}

@@ -1,0 +1,186 @@
+//! Logs, signals, use, and content for other servers.
+
+use super::{ApiQuery, AppState, Caller, Instance};
+use crate::{disk, engine::context::AgentContext, http_api::stream_limits::StreamKind, logs, pod::exec};
+use api::{
+    error::Error,
+    primitives::{
+        name::{InstanceId, Name},
+        quantity::Timestamp,
+    },
+    report::{HeldPort, InstanceStats, InstanceUse, Phase},
+    stream::{LogLine, LogQuery},
+    view::SizeView,
+};
+use axum::{
+    Json,
+    extract::{Path, State},
+    response::Response,
+};
+use base::supervise::Scope;
+use futures_util::StreamExt as _;
+use serde::Deserialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::sync::mpsc;
+use wire::server::{ApiError, ndjson, receiver_stream};
+
+/// A log that is followed is looked at this often.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+/// Less often when many are followed: all of them together are looked at once in this time.
+const MIN_POLL_SPACING: Duration = Duration::from_millis(2);
+/// Batches of lines on their way to a reader.
+pub const BUFFERED_BATCHES: usize = 2;
+
+/// `GET …/logs`
+pub async fn logs(
+    State(ctx): AppState,
+    Instance(id): Instance,
+    Caller(caller): Caller,
+    ApiQuery(query): ApiQuery<LogQuery>,
+) -> Result<Response, ApiError> {
+    let turn = ctx.stream_limits.try_acquire(StreamKind::Logs, &caller)?;
+    let container = super::select_container(&ctx, id, query.container.clone())?;
+    require_logging(&ctx, id, &container)?;
+    let follows = query.follow;
+    let reader = open_log(&ctx, id, container, query).await?;
+    let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
+    let scope = ctx.scope.clone();
+    scope.job(async move {
+        let _turn = turn;
+        if follows {
+            follow(&ctx, id, reader, sender).await;
+        } else {
+            send_all(reader, &sender).await;
+        }
+    });
+    Ok(ndjson(receiver_stream(receiver).flat_map(futures_util::stream::iter)))
+}
+
+/// The log of a container.
+pub async fn open_log(ctx: &AgentContext, id: InstanceId, container: Name, query: LogQuery) -> Result<logs::Reader, Error> {
+    let directory = ctx.drivers.inspect.log_directory(id);
+    let opened = Scope::blocking(move || logs::Reader::open(&directory, &container, &query)).await.map_err(Error::failed)?;
+    opened.map_err(|error| Error::failed(format!("log of instance {id}: {error}")))
+}
+
+/// Refuses to show a log that is not kept.
+fn require_logging(ctx: &AgentContext, id: InstanceId, container: &Name) -> Result<(), Error> {
+    let state = ctx.lock();
+    let told = state.desired(id).and_then(|told| told.template.containers.iter().find(|told| told.name == *container));
+    if !told.is_some_and(|told| told.logging.off) {
+        return Ok(());
+    }
+    let name = state.pods.get(&id).map(|pod| pod.record.display.clone()).unwrap_or_default();
+    Err(Error::conflict(format!("no log of {name} is kept: it was made with --log-driver none"))
+        .hint(format!("hear what it says from now on: roost attach {name}")))
+}
+
+/// Nothing follows what its log holds now: it is gone, or its program has ended and nothing but a person starts it again.
+fn is_log_complete(ctx: &AgentContext, id: InstanceId) -> bool {
+    let state = ctx.lock();
+    let phase = state.pods.get(&id).map(|pod| state.phase(id, pod, base::env::timer()));
+    matches!(phase, None | Some(Phase::Exited | Phase::Failed))
+}
+
+/// Sends what comes, until nothing more can come or its reader is gone.
+async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to: mpsc::Sender<Vec<LogLine>>) {
+    let mut waited = 0;
+    while !is_log_complete(ctx, id) {
+        let Some(back) = drain(reader, &to).await else { return };
+        reader = back;
+        // What is just being written is not cut; a prompt stays as it is.
+        if reader.pending_bytes() == waited && !send_partial_line(&mut reader, &to).await {
+            return;
+        }
+        waited = reader.pending_bytes();
+        tokio::select! {
+            () = to.closed() => return,
+            () = tokio::time::sleep(FOLLOW_INTERVAL.max(MIN_POLL_SPACING * u32::try_from(ctx.stream_limits.count(StreamKind::Logs)).unwrap_or(u32::MAX))) => {}
+        }
+    }
+    send_all(reader, &to).await;
+}
+
+/// Sends all there is now.
+pub async fn send_all(reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) {
+    if let Some(mut reader) = drain(reader, to).await {
+        send_partial_line(&mut reader, to).await;
+    }
+}
+
+/// Sends the line that is not finished, if there is one. False: nobody listens.
+async fn send_partial_line(reader: &mut logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> bool {
+    let unfinished = reader.flush_pending();
+    unfinished.is_empty() || to.send(unfinished).await.is_ok()
+}
+
+/// Sends what is there now and hands the reader back; None when nobody listens or nothing can be read any more.
+pub async fn drain(mut reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> Option<logs::Reader> {
+    loop {
+        let (lines, back) = Scope::blocking(move || (reader.lines(), reader)).await.ok()?;
+        let lines = lines.ok()?;
+        if lines.is_empty() {
+            return Some(back);
+        }
+        to.send(lines).await.ok()?;
+        reader = back;
+    }
+}
+
+/// `POST …/signal/{n}`, by number or name.
+pub async fn signal(
+    State(ctx): AppState,
+    Instance(id): Instance,
+    Path((_, text)): Path<(String, String)>,
+) -> Result<Json<()>, ApiError> {
+    let number =
+        base::signals::number(&text).ok_or_else(|| Error::usage(format!("{text:?} is not a signal: as in SIGTERM or 15")))?;
+    let runtime = exec::runtime(&ctx, id)?;
+    let sent = Scope::blocking(move || runtime.signal(id, None, number)).await.map_err(Error::failed)?;
+    // A final refusal means that the program has ended since we last looked.
+    Ok(Json(sent.map_err(|error| if error.retryable { Error::failed(error.message) } else { Error::conflict(error.message) })?))
+}
+
+/// `GET …/size`
+pub async fn size(State(ctx): AppState, Instance(id): Instance) -> Result<Json<SizeView>, ApiError> {
+    let written = Scope::blocking(move || disk::writable_layer_size(&ctx, id)).await.map_err(Error::failed)?;
+    Ok(Json(SizeView { written }))
+}
+
+/// How far back somebody looks.
+#[derive(Deserialize)]
+pub struct StatsQuery {
+    since: Option<Timestamp>,
+}
+
+/// `GET /v1/stats?since=`: of every instance that runs; with `since`, also of those that ran.
+pub async fn stats(
+    State(ctx): AppState,
+    ApiQuery(past): ApiQuery<StatsQuery>,
+) -> Result<Json<BTreeMap<InstanceId, InstanceUse>>, ApiError> {
+    let ids: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+    let before = past.since.map(|since| ctx.samples().since(since)).unwrap_or_default();
+    let now = Scope::blocking(move || ids.into_iter().filter_map(|id| Some((id, usage(&ctx, id)?))).collect::<Vec<_>>());
+    let mut all: BTreeMap<InstanceId, InstanceUse> = BTreeMap::new();
+    for (id, now) in now.await.map_err(Error::failed)? {
+        all.entry(id).or_default().now = now;
+    }
+    for (id, samples) in before.into_iter().filter(|(_, samples)| !samples.is_empty()) {
+        all.entry(id).or_default().samples = samples;
+    }
+    Ok(Json(all))
+}
+
+/// `GET /v1/ports`: as it is now.
+pub async fn ports(State(ctx): AppState) -> Result<Json<Vec<HeldPort>>, ApiError> {
+    let ports = Arc::clone(&ctx.drivers.ports);
+    Ok(Json(Scope::blocking(move || ports.held()).await.map_err(Error::failed)?))
+}
+
+fn usage(ctx: &AgentContext, id: InstanceId) -> Option<InstanceStats> {
+    let mut stats = ctx.drivers.inspect.stats(id).ok()?;
+    if let Ok((received, sent)) = ctx.drivers.network.traffic(id) {
+        (stats.received.0, stats.sent.0) = (received, sent);
+    }
+    Some(stats)
+}

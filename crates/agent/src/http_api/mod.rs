@@ -1,0 +1,216 @@
+//! The agent's own API (table in [`api::path`]): what people do to instances of this server, and content for its peers.
+//!
+//! Any server of the cluster may ask, since root on any server may administer the cluster; users speak with the manager.
+
+mod console;
+mod exec_session;
+mod file_copy;
+mod images;
+pub mod local_socket;
+mod logs_and_stats;
+pub mod metrics;
+mod previous_logs;
+mod reachability;
+mod shared_storage;
+pub mod stream_limits;
+mod transfers;
+mod volumes;
+
+use crate::{
+    engine::{Engine, context::AgentContext},
+    manager::outage::{self, withheld_backends::Status},
+    network::address_change::ManagerLocation,
+    pod::exec,
+};
+use api::{
+    error::Error,
+    path::{BLOBS, INSTANCES, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, STATS, UPLOADS},
+    primitives::name::{InstanceId, Name},
+    stream::CALLER_HEADER,
+};
+use axum::{
+    Extension, Json, Router,
+    extract::{DefaultBodyLimit, FromRequestParts, Path, Query, Request, State},
+    middleware::Next,
+    response::{IntoResponse, Response},
+    routing::{delete, get, post},
+};
+use http::request::Parts;
+use serde::de::DeserializeOwned;
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use wire::{
+    identity::Principal,
+    server::{ApiError, Body},
+};
+
+/// How long an instance that nobody told us of is waited for: who saw its placement may be here before the assignment is.
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Pieces of a streamed body on their way between a thread and the connection.
+const BUFFERED_CHUNKS: usize = 8;
+
+/// All of it.
+pub fn router(engine: &Engine) -> Router {
+    let one = |verb: &str| format!("{INSTANCES}/{{id}}/{verb}");
+    Router::new()
+        .route(&one("exec"), post(exec_session::exec))
+        .route(&one("attach"), post(console::attach))
+        .route(&one("logs"), get(logs_and_stats::logs))
+        .route(&one("signal/{signal}"), post(logs_and_stats::signal))
+        .route(&one("archive"), get(file_copy::get).put(file_copy::put))
+        .route(&one("size"), get(logs_and_stats::size))
+        .route(&one("commit"), post(images::commit::commit))
+        .route(&one("diff"), get(images::commit::diff))
+        .route(&one("prepare"), post(transfers::prepare))
+        .route("/v1/transfers:send", post(transfers::send))
+        .route("/v1/transfers:receive", post(transfers::receive))
+        .route("/v1/transfers:keep", post(transfers::complete))
+        .route("/v1/transfers:discard", post(transfers::discard))
+        .route(api::backup::session::PATH, post(crate::backup::session))
+        .route(PREVIOUS_LOGS, get(previous_logs::find))
+        .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(previous_logs::logs))
+        .route(STATS, get(logs_and_stats::stats))
+        .route(api::path::SCRAPE, get(metrics::scrape))
+        .route(PORTS, get(logs_and_stats::ports))
+        .route(api::volume::shared_storage::CHECK_PATH, post(shared_storage::check))
+        .route(REACH, post(reachability::attempt))
+        .route(MANAGER, post(manager_moved))
+        .route(outage::STATUS_PATH, post(status))
+        .route(&format!("{BLOBS}/{{digest}}"), get(images::blobs::blob).delete(images::blobs::discard))
+        .route(UPLOADS, post(images::blobs::start_upload))
+        .route(
+            &format!("{UPLOADS}/{{upload}}"),
+            get(images::blobs::upload_status)
+                .patch(images::blobs::append)
+                .put(images::blobs::finish)
+                .delete(images::blobs::cancel),
+        )
+        .route(MANIFESTS, post(images::blobs::put_manifest))
+        .merge(volumes::routes())
+        .route("/v1/images:import", post(images::import))
+        .route("/v1/images:load", post(images::load))
+        .route("/v1/images:pull", post(images::pull))
+        .route("/v1/images:tags", post(images::tags))
+        .route("/v1/images:check", post(images::check))
+        .route("/v1/images:bootstrap", post(images::bootstrap))
+        .route("/v1/images:build", post(images::build::build))
+        .route("/v1/images:push", post(images::push))
+        .route("/v1/images:login", post(images::login))
+        .route("/v1/images:prune", post(images::prune))
+        .route("/v1/images/{digest}/export", get(images::export))
+        .route("/v1/images/{digest}/history", get(images::history))
+        .route("/v1/images/{digest}/fetch", post(images::fetch))
+        .route("/v1/images/{digest}", delete(images::delete))
+        .fallback(|request: Request| async move {
+            ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
+        })
+        // Bodies are archives and images here; those that are JSON have their limit in `wire::server::Body`.
+        .layer(DefaultBodyLimit::disable())
+        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
+        .with_state(Arc::clone(&engine.0))
+}
+
+async fn servers_only(State(ctx): AppState, who: Principal, request: Request, next: Next) -> Response {
+    match &who {
+        Principal::Server { name, fingerprint } if !ctx.wait_for_member(fingerprint, ASSIGNMENT_TIMEOUT).await => {
+            ApiError(Error::not_allowed(format!("server {name} is not in this cluster any more"))).into_response()
+        }
+        Principal::Root | Principal::Server { .. } => next.run(request).await,
+        other => ApiError(Error::not_allowed(format!("{other} may not speak with agents: ask the manager"))).into_response(),
+    }
+}
+
+/// `POST /v1/manager`: a manager says where it is. An agent that has lost it ends, and the next one finds it there.
+async fn manager_moved(
+    State(ctx): AppState,
+    Extension(manager): Extension<Arc<ManagerLocation>>,
+    Body(address): Body<SocketAddr>,
+) -> Result<Json<()>, ApiError> {
+    if manager.handle_announcement(address)? {
+        tracing::warn!(%address, "the manager has moved: this process begins anew");
+        ctx.scope.stop();
+    }
+    Ok(Json(()))
+}
+
+/// `POST /v1/status`: which instances serve here. Another agent asks while it has no manager, and sends its own status if it accepts
+/// no inbound connection.
+async fn status(
+    State(ctx): AppState,
+    who: Principal,
+    Body(request): Body<outage::StatusRequest>,
+) -> Result<Json<Status>, ApiError> {
+    let mut state = ctx.lock();
+    if let (Principal::Server { name, .. }, Some(status)) = (who, request.own) {
+        state.peers.entry(name).or_default().record_status(status, base::env::timer());
+    }
+    Ok(Json(outage::own_status(&state).ok_or_else(|| Error::conflict("this server has no assignment yet"))?))
+}
+
+/// The state every handler gets.
+type AppState = State<Arc<AgentContext>>;
+
+/// The instance in the path, which is on this server.
+struct Instance(InstanceId);
+
+impl FromRequestParts<Arc<AgentContext>> for Instance {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, ctx: &Arc<AgentContext>) -> Result<Self, ApiError> {
+        let path = Path::<std::collections::BTreeMap<String, String>>::from_request_parts(parts, ctx).await;
+        let text = path.ok().and_then(|Path(mut path)| path.remove("id")).unwrap_or_default();
+        let id = text.parse().map_err(ApiError)?;
+        if ctx.wait_for_instance(id, ASSIGNMENT_TIMEOUT).await {
+            Ok(Self(id))
+        } else {
+            Err(ApiError(exec::instance_not_found(id)))
+        }
+    }
+}
+
+/// Who asks: streams are counted for them. A manager says for whom it asks.
+struct Caller(String);
+
+impl Caller {
+    fn from_parts(parts: &Parts) -> Self {
+        let forwarded = parts.headers.get(CALLER_HEADER).and_then(|caller| caller.to_str().ok()).map(str::to_owned);
+        Self(forwarded.unwrap_or_else(|| parts.extensions.get().unwrap_or(&Principal::Anonymous).to_string()))
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self::from_parts(parts))
+    }
+}
+
+/// The query, refused with a sentence.
+struct ApiQuery<T>(T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for ApiQuery<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let query = Query::<T>::from_request_parts(parts, state).await;
+        query
+            .map(|Query(asked)| Self(asked))
+            .map_err(|error| ApiError(Error::usage(format!("the query does not fit: {}", error.body_text()))))
+    }
+}
+
+/// The named container of a pod, which must be one of its template; the first when none is named.
+fn select_container(ctx: &AgentContext, id: InstanceId, named: Option<Name>) -> Result<Name, Error> {
+    let state = ctx.lock();
+    let all: Vec<Name> =
+        state.desired(id).map(|told| told.template.containers.iter().map(|c| c.name.clone()).collect()).unwrap_or_default();
+    match named {
+        Some(name) if all.is_empty() || all.contains(&name) => Ok(name),
+        Some(name) => Err(Error::not_found(format!("instance {id} has no container {name}"))),
+        None => all.into_iter().next().map_or_else(|| Name::parse("container", "main"), Ok),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,32 @@
+//! Whether packets arrive, tried for a manager that looks for a broken hop.
+
+use super::AppState;
+use api::{
+    error::Error,
+    network::connectivity::{ATTEMPTS_MAX, ConnectivityProbe, Outcome},
+};
+use axum::{Json, extract::State};
+use base::supervise::Scope;
+use std::sync::Arc;
+use wire::server::{ApiError, Body};
+
+/// So many are tried at the same time: each that is silent takes two seconds.
+const MAX_CONCURRENT: usize = 64;
+
+/// `POST /v1/reach`: what came of each.
+pub async fn attempt(State(ctx): AppState, Body(attempts): Body<Vec<ConnectivityProbe>>) -> Result<Json<Vec<Outcome>>, ApiError> {
+    if attempts.len() > ATTEMPTS_MAX {
+        return Err(ApiError(Error::usage(format!("{} attempts are too many: at most {ATTEMPTS_MAX}", attempts.len()))));
+    }
+    let mut outcomes = Vec::with_capacity(attempts.len());
+    for some in attempts.chunks(MAX_CONCURRENT) {
+        let tried = some.iter().cloned().map(|attempt| {
+            let reach = Arc::clone(&ctx.drivers.reach);
+            Scope::blocking(move || reach.attempt(&attempt))
+        });
+        for outcome in futures_util::future::join_all(tried).await {
+            outcomes.push(outcome.unwrap_or_else(Outcome::Refused));
+        }
+    }
+    Ok(Json(outcomes))
+}

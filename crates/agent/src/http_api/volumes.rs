@@ -1,0 +1,95 @@
+//! Volumes of this server. The manager decides everything, and may repeat each call.
+
+use super::{
+    AppState,
+    transfers::{self, tree_sync},
+};
+use crate::{
+    engine::context::AgentContext,
+    volumes::{leases::LeaseClient, lifecycle, snapshots, transfer::Session},
+};
+use api::{
+    Error, Result,
+    path::VOLUMES,
+    volume::{
+        Storage,
+        agent_request::{Create, Epochs, SyncPayload, SyncRequest},
+    },
+};
+use axum::{
+    Extension, Json, Router,
+    extract::{Path, State},
+    response::Response,
+    routing::{self, MethodRouter, post},
+};
+use base::supervise::Scope;
+use http::request::Parts;
+use serde::{Serialize, de::DeserializeOwned};
+use std::sync::Arc;
+use treesync::Trees;
+use wire::server::{ApiError, Body};
+
+pub fn routes() -> Router<Arc<AgentContext>> {
+    let verb = |verb: &str| format!("{VOLUMES}:{verb}");
+    Router::new()
+        .route(&format!("{VOLUMES}/{{volume}}"), routing::delete(delete))
+        .route(&verb("create"), blocking_route(lifecycle::create))
+        .route(&verb("grow"), blocking_route(lifecycle::grow))
+        .route(&verb("destroy"), blocking_route(lifecycle::destroy))
+        .route(&verb("inspect"), blocking_route(|ctx, name: &String| lifecycle::inspect(ctx, name)))
+        .route(&verb("snapshot"), blocking_route(snapshots::create))
+        .route(&verb("restore"), blocking_route(snapshots::restore))
+        .route(&verb("forget"), blocking_route(snapshots::delete))
+        .route(&verb("promise"), post(promise))
+        .route(&verb("send"), post(send))
+        .route(&verb("receive"), post(receive))
+}
+
+/// Work on a thread of its own. It is finished even if the caller goes away.
+fn blocking_route<O, T>(work: fn(&Arc<AgentContext>, &O) -> Result<T>) -> MethodRouter<Arc<AgentContext>>
+where
+    O: DeserializeOwned + Send + 'static,
+    T: Serialize + Send + 'static,
+{
+    post(move |State(ctx): AppState, Body(order): Body<O>| async move {
+        Ok::<_, ApiError>(Json(Scope::blocking(move || work(&ctx, &order)).await.map_err(Error::failed)??))
+    })
+}
+
+/// Refused while an instance mounts it. One that is not there is gone already.
+async fn delete(State(ctx): AppState, Path(name): Path<String>) -> Result<Json<()>, ApiError> {
+    let order = Create { name, storage: Storage::default(), from: None };
+    Ok(Json(Scope::blocking(move || lifecycle::destroy(&ctx, &order)).await.map_err(Error::failed)??))
+}
+
+async fn promise(State(ctx): AppState, Extension(grantors): Extension<LeaseClient>, Body(asked): Body<Epochs>) -> Json<Epochs> {
+    Json(grantors.promise(&ctx, asked).await)
+}
+
+async fn send(State(ctx): AppState, parts: Parts, Body(order): Body<SyncRequest>) -> Result<Response, ApiError> {
+    let trees = container_trees(&ctx, &order)?;
+    Ok(tree_sync::session(&ctx.scope.clone(), parts, move |from, to| Session { ctx: &ctx, order: &order, trees }.send(from, to)))
+}
+
+async fn receive(State(ctx): AppState, parts: Parts, Body(order): Body<SyncRequest>) -> Result<Response, ApiError> {
+    if let SyncPayload::Move { containers, .. } = &order.cargo
+        && let Some(files) = containers.iter().find(|files| ctx.lock().pods.contains_key(&files.id))
+    {
+        return Err(Error::unreachable(format!("instance {} is still being removed after its last move", files.id)).into());
+    }
+    let trees = container_trees(&ctx, &order)?;
+    Ok(tree_sync::session(&ctx.scope.clone(), parts, move |from, to| {
+        Session { ctx: &ctx, order: &order, trees }.receive(from, to)
+    }))
+}
+
+fn container_trees(ctx: &AgentContext, order: &SyncRequest) -> Result<Trees> {
+    let SyncPayload::Move { containers, .. } = &order.cargo else { return Ok(Trees::new()) };
+    let mut all = Trees::new();
+    for files in containers {
+        all.extend(
+            transfers::instance_trees(ctx, files)?.into_iter().map(|(label, path)| (format!("{label} of {}", files.id), path)),
+        );
+    }
+    Ok(all)
+}

@@ -1,0 +1,11 @@
+//! Makes images available on this server.
+
+use crate::engine::context::AgentContext;
+use api::image::LocalImage;
+use driver::{DriverError, image::BlobSource};
+
+/// Gets images, with their content from there.
+pub fn pull(ctx: &AgentContext, digests: &[String], source: &dyn BlobSource) -> Result<Vec<LocalImage>, DriverError> {
+    let images = &ctx.drivers.images;
+    digests.iter().map(|digest| images.ensure(digest, source, &|_| {})).collect()
+}

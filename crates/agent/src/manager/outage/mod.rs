@@ -1,0 +1,160 @@
+//! Keeps a server's routes and names correct while the manager is unreachable.
+//!
+//! With a manager, this module only waits for the acknowledgements of heartbeats to stop. Without one, it asks the other servers about
+//! their backends (`probe`), and [`crate::withheld`] decides which to take out.
+
+mod contact;
+mod peer_polling;
+pub mod withheld_backends;
+
+pub use contact::Contact;
+pub use peer_polling::{STATUS_PATH, StatusRequest};
+
+use crate::{
+    engine::{context::AgentContext, state::State},
+    manager::outage::withheld_backends::{Status, Withheld},
+    pod::desired::Desired,
+};
+use api::{
+    assignment::Assignment,
+    report::{Health, Phase},
+    spec::NetworkMode,
+};
+use base::supervise::Scope;
+use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc, time::Duration};
+use tokio::time::sleep;
+use wire::identity::Identity;
+
+/// Silence of the manager after which this server checks its backends itself. One lost acknowledgement stays below it.
+const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
+/// Time between two decisions during an outage.
+const DECISION_PERIOD: Duration = Duration::from_millis(250);
+/// How long withheld backends stay out after the manager is back, unless they recover. A manager that has just started needs up to
+/// seven seconds to find that a server is lost.
+const HANDOVER_PERIOD: Duration = Duration::from_secs(15);
+
+/// Runs until shutdown.
+pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
+    loop {
+        // An agent that restarts during an outage goes on with the saved set at once.
+        if ctx.lock().withheld.is_empty() {
+            contact.wait_for_silence(SILENCE_THRESHOLD).await;
+        }
+        let assignment = ctx.lock().assignment.clone();
+        let Some(assignment) = assignment else {
+            sleep(SILENCE_THRESHOLD).await;
+            continue;
+        };
+        ctx.lock().peers.clear();
+        tokio::select! {
+            () = peer_polling::run(&ctx, &assignment, &identity) => {}
+            () = decide(&ctx, &contact, assignment.generation) => {}
+        }
+    }
+}
+
+/// Applies the answers of the other servers until the manager has taken over, or until the probes need a newer assignment.
+async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, generation: u64) {
+    let mut last_silent = base::env::timer();
+    loop {
+        sleep(DECISION_PERIOD).await;
+        let (now, is_silent) = (base::env::timer(), contact.silence() >= SILENCE_THRESHOLD);
+        if is_silent {
+            last_silent = now;
+        }
+        let (next, is_outdated) = {
+            let state = ctx.lock();
+            let (Some(assignment), Some(own)) = (&state.assignment, own_status(&state)) else { return };
+            let mut next = state.withheld.next(assignment, &own, &state.peers, base::env::timer());
+            if !is_silent {
+                next.limit_to(&state.withheld);
+            }
+            (if now < last_silent + HANDOVER_PERIOD { next } else { Withheld::default() }, assignment.generation != generation)
+        };
+        let is_over = if is_silent { is_outdated } else { next.is_empty() };
+        apply(ctx, next).await;
+        if is_over {
+            return;
+        }
+    }
+}
+
+async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
+    if std::mem::replace(&mut ctx.lock().withheld, next.clone()) == next {
+        return;
+    }
+    publish_names(ctx);
+    ctx.network.wake();
+    if next.is_empty() {
+        tracing::info!("all backends of the assignment are in use again");
+    } else {
+        let [stopped, unreachable] =
+            [&next.stopped, &next.unreachable].map(|keys| keys.iter().map(|key| key.0).collect::<BTreeSet<_>>());
+        tracing::warn!(?stopped, ?unreachable, isolated = next.isolated, "backends are taken out without the manager");
+    }
+    let path = withheld_file(ctx);
+    if let Ok(Err(error)) = Scope::blocking(move || save(&path, &next)).await {
+        tracing::warn!(%error, "cannot save the withheld backends, so the next agent has to find them again");
+    }
+}
+
+/// Gives the DNS server the assignment's names without the withheld backends. The lock is held so that an older table cannot overtake
+/// a newer one; the driver only puts the table into a channel.
+pub fn publish_names(ctx: &AgentContext) {
+    let state = ctx.lock();
+    let Some(assignment) = &state.assignment else { return };
+    if state.withheld.is_empty() {
+        (ctx.drivers.names)(assignment);
+    } else {
+        (ctx.drivers.names)(&Assignment {
+            names: Arc::new(state.withheld.filter_names(&assignment.names)),
+            ..Assignment::clone(assignment)
+        });
+    }
+}
+
+/// Which instances serve on this server. None before the first assignment.
+pub fn own_status(state: &State) -> Option<Status> {
+    let (now, mut status, mut serving_names) = (base::env::timer(), Status::default(), BTreeSet::new());
+    for id in state.assignment.as_ref()?.pods.keys() {
+        let (Some(told), Some(pod)) = (state.desired(*id), state.pods.get(id)) else { continue };
+        let serves = pod.health() == Health::Healthy && state.phase(*id, pod, now) == Phase::Running;
+        if serves {
+            status.serving.extend(told.pod.leases.iter().map(|lease| lease.address).chain([told.pod.address]));
+        }
+        if told.template.network == NetworkMode::Host {
+            let names = if serves { &mut serving_names } else { &mut status.stopped_host_names };
+            names.extend(dns_names(&told));
+        }
+    }
+    status.stopped_host_names.retain(|name| !serving_names.contains(name));
+    Some(status)
+}
+
+/// The names under which the manager's table lists an instance.
+fn dns_names(told: &Desired<'_>) -> Vec<String> {
+    let own = match told.pod.display.split_once('/') {
+        Some((job, slot)) => vec![job.to_owned(), format!("tasks.{job}"), format!("{job}-{slot}.{job}")],
+        None => vec![told.pod.display.clone()],
+    };
+    own.into_iter().chain(told.template.naming.aliases.iter().map(ToString::to_string)).collect()
+}
+
+/// The set is saved in the run directory: it outlives the agent, and not a reboot.
+fn withheld_file(ctx: &AgentContext) -> PathBuf {
+    ctx.projected_dir.with_file_name("withheld.json")
+}
+
+/// The set that the previous agent saved. A missing or damaged file means that nothing is withheld.
+pub fn load(ctx: &AgentContext) -> Withheld {
+    fs::read(withheld_file(ctx)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
+fn save(path: &std::path::Path, withheld: &Withheld) -> io::Result<()> {
+    if withheld.is_empty() {
+        return fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) });
+    }
+    let new = path.with_extension("new");
+    fs::write(&new, serde_json::to_vec(withheld)?)?;
+    fs::rename(new, path)
+}

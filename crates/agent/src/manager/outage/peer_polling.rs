@@ -1,0 +1,178 @@
+//! Asks the other servers about their backends, and records the answers in the agent's state.
+//!
+//! A server's agent says which of its instances serve. When the agent does not answer, a probe through the container network tells a
+//! dead agent from a dead machine. The agent's port cannot tell that: a NAT router or a firewall refuses connections for a dead machine,
+//! and so does a machine that has rebooted without starting Roost.
+
+use super::own_status;
+use crate::{
+    engine::context::AgentContext,
+    manager::outage::withheld_backends::{self, PeerRecord, Status},
+    network::dataplane,
+};
+use api::{
+    assignment::{Assignment, Peer},
+    network::dataplane::tunnel_address,
+    path::AGENT_PORT,
+    primitives::name::Name,
+    resource::NetworkType,
+};
+use futures_util::{
+    StreamExt as _,
+    future::{join, join_all},
+    stream::FuturesUnordered,
+};
+use http::Method;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    io::ErrorKind,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+use tokio::{
+    net::TcpStream,
+    time::{sleep_until, timeout_at},
+};
+use wire::{client::Client, identity::Identity};
+
+/// Path of the status on an agent's API.
+pub const STATUS_PATH: &str = "/v1/status";
+/// Time between two status requests to one server.
+const STATUS_PERIOD: Duration = Duration::from_secs(1);
+/// Longest wait for a status, including the TLS handshake with a distant server.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between two probes of one server, and the longest wait for an answer.
+const PROBE_PERIOD: Duration = Duration::from_millis(750);
+/// This many servers without backends are asked as well. Their answers show that this server's own network works.
+const WITNESSES: usize = 3;
+/// The gateway's port for probes. Roost's rules leave it open to other servers.
+const DNS_PORT: u16 = 53;
+/// An instance's port for probes (RFC 863). It is normally closed, so the kernel answers and the program sees nothing.
+const DISCARD_PORT: u16 = 9;
+
+/// The body of a status request.
+#[derive(Serialize, Deserialize)]
+pub struct StatusRequest {
+    /// The caller's own status, if others cannot connect to it and ask.
+    #[serde(default)]
+    pub own: Option<Status>,
+}
+
+/// Asks until it is dropped.
+pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &Identity) {
+    let watched = servers_to_poll(assignment).into_iter().map(|(peer, backends)| {
+        let client =
+            agent_address(assignment, peer).and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());
+        join(
+            poll_status(ctx, assignment, &peer.name, client),
+            probe_network(ctx, &peer.name, probe_targets(assignment, peer, &backends)),
+        )
+    });
+    join_all(watched.collect::<Vec<_>>()).await;
+    std::future::pending().await
+}
+
+/// The servers to ask, each with the addresses of its backends. A server that accepts no inbound connection asks all others, because
+/// they learn its status from its requests.
+fn servers_to_poll(assignment: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
+    let mut backends: BTreeMap<&Name, Vec<Ipv4Addr>> = BTreeMap::new();
+    for ((address, _), located) in withheld_backends::locate(assignment) {
+        backends.entry(located.server).or_default().push(address);
+    }
+    let all = assignment.network.peers.iter().map(|peer| (peer, backends.remove(&peer.name).unwrap_or_default()));
+    let (needed, others): (Vec<_>, Vec<_>) =
+        all.partition(|(_, backends)| !backends.is_empty() || is_outbound_only(assignment, &assignment.server));
+    needed.into_iter().chain(others.into_iter().take(WITNESSES)).collect()
+}
+
+fn is_outbound_only(assignment: &Assignment, server: &Name) -> bool {
+    assignment.network.mesh.outbound_only.contains(server)
+}
+
+/// Where a server's agent takes connections. One behind NAT or a firewall does so only inside an encrypted first network.
+fn agent_address(assignment: &Assignment, peer: &Peer) -> Option<IpAddr> {
+    if !is_outbound_only(assignment, &peer.name) {
+        return Some(peer.underlay);
+    }
+    (assignment.network.kind == NetworkType::Wireguard).then(|| tunnel_address(peer.number).into())
+}
+
+/// The server's gateway, which its own firewall may close, and one backend each in the first network and in a further one.
+fn probe_targets(assignment: &Assignment, peer: &Peer, backends: &[Ipv4Addr]) -> Vec<SocketAddr> {
+    let is_routed_here = |address: &&Ipv4Addr| {
+        assignment.networks.values().any(|segment| segment.lan().is_none() && segment.range.contains(*address))
+    };
+    let instances = [backends.iter().find(|address| peer.subnet.contains(*address)), backends.iter().find(is_routed_here)];
+    let instances = instances.into_iter().flatten().map(|address| SocketAddr::from((*address, DISCARD_PORT)));
+    instances.chain([SocketAddr::from((dataplane::gateway(peer.subnet), DNS_PORT))]).collect()
+}
+
+async fn poll_status(ctx: &AgentContext, assignment: &Assignment, server: &Name, client: Option<Client>) {
+    let Some(client) = client.map(|client| client.with_timeout(STATUS_TIMEOUT)) else { return };
+    loop {
+        let next = base::env::timer() + STATUS_PERIOD;
+        let own = if is_outbound_only(assignment, &assignment.server) { own_status(&ctx.lock()) } else { None };
+        if let Ok(status) = client.send::<_, Status>(Method::POST, STATUS_PATH, &StatusRequest { own }).await {
+            ctx.lock().peers.entry(server.clone()).or_default().record_status(status, base::env::timer());
+        }
+        sleep_until(next).await;
+    }
+}
+
+/// Probes a server whenever it has no current status.
+async fn probe_network(ctx: &AgentContext, server: &Name, targets: Vec<SocketAddr>) {
+    loop {
+        let now = base::env::timer();
+        let expiry = ctx.lock().peers.get(server).and_then(PeerRecord::status_expiry).filter(|expiry| now < *expiry);
+        let next = expiry.unwrap_or(now + PROBE_PERIOD);
+        // Before this server has its routes, a probe would leave by the default route.
+        let has_routes = ctx.lock().applied.is_some();
+        if expiry.is_none() && has_routes {
+            let answered = timeout_at(next, any_answers(&targets)).await.unwrap_or(false);
+            ctx.lock().peers.entry(server.clone()).or_default().record_probe(answered, base::env::timer());
+        }
+        sleep_until(next).await;
+    }
+}
+
+/// Whether a kernel at one of the addresses accepts or refuses a TCP connection.
+async fn any_answers(targets: &[SocketAddr]) -> bool {
+    let mut attempts = FuturesUnordered::new();
+    for target in targets {
+        attempts.push(TcpStream::connect(*target));
+    }
+    while let Some(attempt) = attempts.next().await {
+        if attempt.err().is_none_or(|error| error.kind() == ErrorKind::ConnectionRefused) {
+            return true;
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{self, name};
+    use std::sync::Arc;
+
+    #[test]
+    fn servers_with_backends_and_a_few_witnesses_are_asked_unless_this_one_must_announce_itself() {
+        let mut assignment = testing::assignment(1);
+        assignment.network.peers = (2..10).map(testing::peer).collect();
+        Arc::make_mut(&mut assignment.names).names.insert("web".to_owned(), vec![Ipv4Addr::new(10, 70, 8, 2)]);
+        assert_eq!(servers_to_poll(&assignment).iter().map(|(peer, _)| peer.number).collect::<Vec<_>>(), [8, 2, 3, 4]);
+        assignment.network.mesh.outbound_only.insert(name("s1"));
+        assert_eq!(servers_to_poll(&assignment).len(), 8);
+    }
+
+    #[test]
+    fn a_server_behind_nat_is_never_asked_at_its_routers_address() {
+        let (mut assignment, peer) = (testing::assignment(1), testing::peer(2));
+        assert_eq!(agent_address(&assignment, &peer), Some(peer.underlay));
+        assignment.network.mesh.outbound_only.insert(name("s2"));
+        assert_eq!(agent_address(&assignment, &peer), None);
+        assignment.network.kind = NetworkType::Wireguard;
+        assert_eq!(agent_address(&assignment, &peer), Some(tunnel_address(2).into()));
+    }
+}

@@ -1,0 +1,231 @@
+//! Decides which backends a server takes out of its routes and names while the manager is unreachable. Pure.
+//!
+//! The assignment stays as the manager sent it. A [`Withheld`] set is subtracted from it, so a backend is back as soon as it leaves the set.
+
+use api::{
+    assignment::{Assignment, NameTable, Route},
+    primitives::name::Name,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// How long an answer of another server counts as current. It is a little longer than the period of the status requests.
+pub const STATUS_TTL: Duration = Duration::from_millis(1250);
+/// Unanswered probes in a row after which a server is unreachable. One lost packet removes nothing.
+const MISSES_MAX: u8 = 2;
+/// Answered probes in a row after which a server is back without a word from its agent. An agent that runs reports sooner, so
+/// instances that are still starting after a reboot get no traffic.
+const ANSWERS_MIN: u8 = 3;
+/// How long another server must answer before an isolated server trusts its own view again. After a repair the first answer comes
+/// before the others, whose servers are not dead.
+const ISOLATION_ENDS_AFTER: Duration = Duration::from_secs(3);
+
+/// An agent's statement about its instances.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// All addresses of the instances that run and are healthy.
+    pub serving: BTreeSet<Ipv4Addr>,
+    /// DNS names for which no instance in the host's network serves. Such instances share the server's address.
+    pub stopped_host_names: BTreeSet<String>,
+}
+
+/// What one other server has answered during an outage.
+#[derive(Clone, Debug, Default)]
+pub struct PeerRecord {
+    status: Option<(Status, Instant)>,
+    /// The last answer of its agent or its kernel.
+    answered: Option<Instant>,
+    /// The first answer since it was last unreachable.
+    answering_since: Option<Instant>,
+    answers: u8,
+    misses: u8,
+}
+
+impl PeerRecord {
+    /// Records a status from its agent.
+    pub fn record_status(&mut self, status: Status, now: Instant) {
+        self.record_probe(true, now);
+        (self.status, self.answers) = (Some((status, now)), 0);
+    }
+
+    /// Records the outcome of a probe of its container network.
+    pub fn record_probe(&mut self, answered: bool, now: Instant) {
+        if answered {
+            (self.answered, self.answers, self.misses) = (Some(now), self.answers.saturating_add(1), 0);
+            self.answering_since.get_or_insert(now);
+        } else {
+            (self.answers, self.misses) = (0, self.misses.saturating_add(1));
+            self.answering_since = self.answering_since.filter(|_| self.misses < MISSES_MAX);
+        }
+    }
+
+    /// When its last status stops being current.
+    pub fn status_expiry(&self) -> Option<Instant> {
+        self.status.as_ref().map(|(_, at)| *at + STATUS_TTL)
+    }
+
+    /// Whether it answers now, and has done so for at least this long.
+    fn has_answered_for(&self, length: Duration, now: Instant) -> bool {
+        self.answered.is_some_and(|at| now < at + STATUS_TTL) && self.answering_since.is_some_and(|since| since + length <= now)
+    }
+
+    fn evidence(&self, now: Instant) -> Evidence<'_> {
+        match &self.status {
+            Some((status, at)) if now < *at + STATUS_TTL => Evidence::Status(status),
+            _ if self.misses >= MISSES_MAX => Evidence::Silent,
+            _ if self.answers >= ANSWERS_MIN => Evidence::MachineOnly,
+            _ => Evidence::Undecided,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Evidence<'a> {
+    Status(&'a Status),
+    /// The machine answers and its agent does not, so its containers still run.
+    MachineOnly,
+    Silent,
+    Undecided,
+}
+
+/// A backend's address. An instance in the host's network also has its DNS name here, because it shares the address with others.
+pub type BackendKey = (Ipv4Addr, Option<String>);
+
+/// A backend of an assignment.
+pub struct BackendLocation<'a> {
+    /// The server that has it.
+    pub server: &'a Name,
+    /// The address is known to be an instance's, so that server's [`Status`] lists it while it serves.
+    is_instance: bool,
+}
+
+/// Every backend in an assignment's routes and names whose server is known.
+pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'_>> {
+    let (network, table) = (&assignment.network, &assignment.names);
+    let peers = network.peers.iter().map(|peer| (&peer.name, peer.underlay, peer.subnet));
+    let servers: Vec<_> = peers.chain([(&assignment.server, network.underlay, network.subnet)]).collect();
+    let subnets: BTreeMap<_, _> = servers.iter().map(|(name, _, subnet)| (subnet.network(), (*name, *subnet))).collect();
+    let by_subnet = |address: Ipv4Addr| {
+        let (_, (name, subnet)) = subnets.range(..=address).next_back()?;
+        subnet.contains(&address).then_some(*name)
+    };
+    // Servers behind one router share its address, which then identifies none of them.
+    let mut machines: BTreeMap<IpAddr, Option<&Name>> = BTreeMap::new();
+    for (name, address, _) in &servers {
+        machines.entry(*address).and_modify(|known| *known = None).or_insert(Some(*name));
+    }
+    let by_machine = |address: Ipv4Addr| machines.get(&IpAddr::V4(address)).copied().flatten();
+    let by_instance = |address: Ipv4Addr| table.lease_servers.get(&address).or_else(|| by_subnet(address));
+
+    let mut located = BTreeMap::new();
+    let routed = assignment.routes.iter().flat_map(|route| &route.targets).map(|target| *target.address.ip());
+    for address in routed.chain(table.hosts.values().chain(table.domains.values()).flatten().copied()) {
+        let server = by_instance(address).or_else(|| by_machine(address));
+        located.extend(server.map(|server| ((address, None), BackendLocation { server, is_instance: false })));
+    }
+    for (name, address) in table.names.iter().flat_map(|(name, all)| all.iter().map(move |address| (name, *address))) {
+        if let Some(server) = by_instance(address) {
+            located.insert((address, None), BackendLocation { server, is_instance: true });
+        } else if let Some(server) = by_machine(address) {
+            located.insert((address, Some(name.clone())), BackendLocation { server, is_instance: false });
+        }
+    }
+    located
+}
+
+/// The backends that this server has taken out by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Withheld {
+    /// Backends whose own agent says that they do not serve.
+    pub stopped: BTreeSet<BackendKey>,
+    /// Backends on servers that do not answer.
+    pub unreachable: BTreeSet<BackendKey>,
+    /// No other server answers, so the fault may be this server's. A list then keeps its unreachable backends if it has no others.
+    pub isolated: bool,
+}
+
+impl Withheld {
+    /// The set that follows this one, given this server's own status and the answers of the others.
+    pub fn next(&self, assignment: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
+        let mut next = Self::default();
+        for (key, BackendLocation { server, is_instance }) in locate(assignment) {
+            let of_peer = peers.get(server).map_or(Evidence::Undecided, |record| record.evidence(now));
+            let (stopped, unreachable) = match if *server == assignment.server { Evidence::Status(own) } else { of_peer } {
+                Evidence::Status(status) => {
+                    let is_stopped_name = key.1.as_ref().is_some_and(|name| status.stopped_host_names.contains(name));
+                    (is_stopped_name || is_instance && !status.serving.contains(&key.0), false)
+                }
+                Evidence::MachineOnly => (self.stopped.contains(&key), false),
+                Evidence::Silent => (self.stopped.contains(&key), true),
+                Evidence::Undecided => (self.stopped.contains(&key), self.unreachable.contains(&key)),
+            };
+            if stopped {
+                next.stopped.insert(key);
+            } else if unreachable {
+                next.unreachable.insert(key);
+            }
+        }
+        let needed = if self.isolated { ISOLATION_ENDS_AFTER } else { Duration::ZERO };
+        let has_witness = peers.values().any(|record| record.has_answered_for(needed, now));
+        next.isolated = !has_witness && !next.unreachable.is_empty();
+        next
+    }
+
+    /// Drops the backends that `earlier` does not withhold. Once the manager is back, only the manager takes out further ones.
+    pub fn limit_to(&mut self, earlier: &Self) {
+        let was_withheld = |key: &BackendKey| earlier.stopped.contains(key) || earlier.unreachable.contains(key);
+        self.stopped.retain(was_withheld);
+        self.unreachable.retain(was_withheld);
+        self.isolated &= !self.unreachable.is_empty();
+    }
+
+    /// Whether nothing is withheld.
+    pub fn is_empty(&self) -> bool {
+        self.stopped.is_empty() && self.unreachable.is_empty()
+    }
+
+    /// Removes the withheld backends from routes. A route without backends refuses connections.
+    pub fn filter_routes(&self, routes: &mut [Route]) {
+        if self.is_empty() {
+            return;
+        }
+        for route in routes {
+            self.filter(&mut route.targets, |target| (*target.address.ip(), None));
+        }
+    }
+
+    /// The table without the withheld backends. A name without addresses is absent, as in the manager's tables.
+    pub fn filter_names(&self, table: &NameTable) -> NameTable {
+        let mut table = table.clone();
+        let all = || self.stopped.iter().chain(&self.unreachable);
+        let shared: BTreeSet<Ipv4Addr> = all().filter(|(_, name)| name.is_some()).map(|(address, _)| *address).collect();
+        table.names.retain(|name, addresses| {
+            self.filter(addresses, |address| (*address, shared.contains(address).then(|| name.clone())));
+            !addresses.is_empty()
+        });
+        for addresses in table.hosts.values_mut().chain(table.domains.values_mut()) {
+            self.filter(addresses, |address| (*address, None));
+        }
+        let stopped = self.stopped.iter().filter(|(_, name)| name.is_none());
+        table.withheld = stopped.chain(&self.unreachable).map(|(address, _)| *address).collect();
+        table
+    }
+
+    fn filter<T>(&self, backends: &mut Vec<T>, key: impl Fn(&T) -> BackendKey) {
+        backends.retain(|backend| !self.stopped.contains(&key(backend)));
+        let is_reachable = |backend: &T| !self.unreachable.contains(&key(backend));
+        if !self.isolated || backends.iter().any(is_reachable) {
+            backends.retain(is_reachable);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

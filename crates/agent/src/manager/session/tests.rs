@@ -1,0 +1,288 @@
+//! A whole agent over fakes, with a tiny manager on loopback.
+
+use super::*;
+use crate::testing::{
+    self,
+    test_bed::{POD_ID, TestBed, assignment_with},
+};
+use api::{cluster::server::ServerFacts, report::Phase};
+use axum::{
+    Json, Router,
+    extract::{Query, State},
+    http::HeaderMap,
+    routing::{get, post},
+};
+use base::supervise::Scope;
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::watch;
+use wire::{
+    heartbeat::Listener,
+    identity::{Authority, Principal, Subject},
+};
+
+/// What the manager tells and hears. Survives the manager.
+struct FakeManager {
+    authority: Authority,
+    assignment: watch::Sender<Option<Assignment>>,
+    received: Mutex<Received>,
+    wake: base::supervise::Signal,
+    beats: Listener,
+    refuse: std::sync::atomic::AtomicBool,
+}
+
+#[derive(Default)]
+struct Received {
+    facts: Vec<ServerFacts>,
+    generations: Vec<u64>,
+    reports: Vec<Report>,
+}
+
+type ManagerState = State<Arc<FakeManager>>;
+
+impl FakeManager {
+    async fn new() -> Arc<Self> {
+        Arc::new(Self {
+            authority: Authority::create("test").unwrap(),
+            assignment: watch::Sender::new(None),
+            received: Mutex::default(),
+            wake: base::supervise::Signal::new(),
+            beats: Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap(),
+            refuse: false.into(),
+        })
+    }
+
+    /// Opens at an address; closed by stopping the scope.
+    async fn serve(self: &Arc<Self>, address: SocketAddr) -> (SocketAddr, Scope) {
+        let router = Router::new()
+            .route(AGENT_HELLO, post(hello))
+            .route(AGENT_ASSIGNMENT, get(assignment))
+            .route(AGENT_REPORT, post(report))
+            .with_state(Arc::clone(self));
+        let listener = wire::server::bind(address).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let identity = self.authority.issue(&Subject::Server(testing::name("m")), Duration::from_secs(3600), &[]).unwrap();
+        let scope = Scope::new();
+        let serve = wire::server::serve_tls_on(router, listener, identity, scope.clone());
+        scope.job(async move { serve.await.unwrap() });
+        (address, scope)
+    }
+
+    fn assign(&self, assignment: Assignment) {
+        self.assignment.send_replace(Some(assignment));
+    }
+
+    /// Waits until something heard is as wanted.
+    async fn wait_until<T>(&self, what: &str, wanted: impl Fn(&Received) -> Option<T>) -> T {
+        let mut wakes = self.wake.listen();
+        let search = async {
+            loop {
+                if let Some(found) = wanted(&self.received.lock().unwrap()) {
+                    return found;
+                }
+                wakes.changed().await.unwrap();
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), search).await.unwrap_or_else(|_| panic!("{what}"))
+    }
+
+    async fn wait_for_phase(&self, phase: Phase) -> Report {
+        let last = |heard: &Received| {
+            heard.reports.last().filter(|r| r.instances.get(&POD_ID).is_some_and(|i| i.phase == phase)).cloned()
+        };
+        self.wait_until(&format!("{phase:?}"), last).await
+    }
+}
+
+async fn hello(
+    State(manager): ManagerState,
+    who: Principal,
+    Json(facts): Json<ServerFacts>,
+) -> axum::response::Result<(), wire::server::ApiError> {
+    assert!(matches!(who, Principal::Server { name, .. } if name == testing::name("s1")));
+    if manager.refuse.load(std::sync::atomic::Ordering::Relaxed) {
+        return Err(Error::not_allowed("server s1 is not in this cluster").into());
+    }
+    manager.received.lock().unwrap().facts.push(facts);
+    manager.wake.wake();
+    Ok(())
+}
+
+async fn assignment(
+    State(manager): ManagerState,
+    headers: HeaderMap,
+    Query(query): Query<BTreeMap<String, u64>>,
+) -> axum::response::Response {
+    let key = Key::from_hex(headers[HEADER].to_str().unwrap()).unwrap();
+    manager.beats.set_key(&testing::name("s1"), key);
+    manager.received.lock().unwrap().generations.push(query["generation"]);
+    let receiver = manager.assignment.subscribe();
+    let lines = futures_util::stream::unfold((receiver, true), |(mut receiver, first)| async move {
+        loop {
+            if !first || receiver.borrow().is_none() {
+                receiver.changed().await.ok()?;
+            }
+            let assignment = receiver.borrow_and_update().clone();
+            if let Some(assignment) = assignment {
+                return Some((assignment, (receiver, false)));
+            }
+        }
+    });
+    wire::server::ndjson(lines)
+}
+
+async fn report(State(manager): ManagerState, Json(report): Json<Report>) {
+    manager.received.lock().unwrap().reports.push(report);
+    manager.wake.wake();
+}
+
+/// Starts an agent on the bed; it ends with its scope.
+fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget: bool) -> Scope {
+    let scope = Scope::new();
+    let (callback, changed) = crate::change_channel();
+    bed.runtime.set_changed(callback);
+    let identity = office.authority.issue(&Subject::Server(testing::name("s1")), Duration::from_secs(3600), &[]).unwrap();
+    let options = Options {
+        server: testing::name("s1"),
+        manager,
+        address: None,
+        follow: std::sync::Arc::new(|_| Ok(())),
+        identity,
+        renewed: std::sync::Arc::new(|_| Ok(())),
+        state_dir: bed.directory.path().to_owned(),
+        run_dir: bed.directory.path().join("run"),
+        listen: "127.0.0.1:0".parse().unwrap(),
+        parallel: 4,
+        facts: ServerFacts { arch: "x86_64".to_owned(), ..ServerFacts::default() },
+        tunnel_socket: Some(bed.directory.path().join("api.sock")),
+        discovery_socket: None,
+        forget_on_refusal: forget,
+    };
+    let (drivers, own) = (bed.drivers(), scope.clone());
+    scope.component("agent", async move { crate::run(options, drivers, changed, own).await.map_err(|e| e.to_string()) });
+    scope
+}
+
+const ANY_PORT: &str = "127.0.0.1:0";
+
+#[tokio::test]
+async fn an_assignment_is_applied_and_reported() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, false);
+    office.assign(assignment_with(1, |_| ()));
+    let report = office.wait_for_phase(Phase::Running).await;
+    assert_eq!((report.generation, report.instances[&POD_ID].pid), (1, bed.runtime.pid(POD_ID)));
+    office.assign(assignment_with(2, |assignment| assignment.pods.clear()));
+    office
+        .wait_until("gone", |heard| heard.reports.last().filter(|r| r.generation == 2 && r.instances.is_empty()).map(|_| ()))
+        .await;
+    {
+        let heard = office.received.lock().unwrap();
+        assert_eq!((heard.facts[0].arch.as_str(), &heard.generations[..]), ("x86_64", &[0][..]));
+    }
+    assert!(bed.directory.path().join("api.sock").exists());
+    agent.stop();
+    manager.stop();
+    agent.join().await.unwrap();
+}
+
+#[tokio::test]
+async fn heartbeats_arrive_at_the_managers_port() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    // Beats go to the UDP port of the same number as the API's: take the listener's.
+    let (address, manager) = office.serve(office.beats.address().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, false);
+    for _ in 0..3 {
+        let beat = tokio::time::timeout(Duration::from_secs(10), office.beats.next()).await.unwrap().unwrap();
+        assert_eq!(beat, testing::name("s1"));
+    }
+    agent.stop();
+    manager.stop();
+}
+
+#[tokio::test]
+async fn pods_survive_a_manager_outage_and_changes_are_applied_afterwards() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, false);
+    office.assign(assignment_with(1, |_| ()));
+    let pid = office.wait_for_phase(Phase::Running).await.instances[&POD_ID].pid;
+    manager.stop();
+    manager.join().await.unwrap();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert_eq!(bed.runtime.pid(POD_ID), pid);
+    let both = |assignment: &mut Assignment| {
+        assignment.pods.insert(api::InstanceId(2), testing::pod("c2", 6));
+    };
+    office.assign(assignment_with(2, both));
+    let (_, manager) = office.serve(address).await;
+    let running = |heard: &Received| {
+        let report = heard.reports.last()?;
+        let second = report.instances.get(&api::InstanceId(2))?;
+        (second.phase == Phase::Running).then(|| report.instances[&POD_ID].pid)
+    };
+    assert_eq!(office.wait_until("both run", running).await, pid);
+    assert_eq!(office.received.lock().unwrap().generations.last(), Some(&1));
+    agent.stop();
+    manager.stop();
+}
+
+#[tokio::test]
+async fn without_a_manager_the_stored_assignment_is_applied() {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let first = start_agent(&bed, &office, address, false);
+    office.assign(assignment_with(1, |assignment| {
+        let template = assignment.templates.get_mut("t1").unwrap();
+        Arc::make_mut(template).containers[0].restart = api::spec::Restart::Always;
+    }));
+    let pid = office.wait_for_phase(Phase::Running).await.instances[&POD_ID].pid;
+    first.stop();
+    manager.stop();
+    first.join().await.unwrap();
+    manager.join().await.unwrap();
+    let next = start_agent(&bed, &office, address, false);
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(bed.runtime.pid(POD_ID), pid, "adopted");
+    bed.runtime.simulate_exit(POD_ID, Some(1));
+    let again = async {
+        while bed.runtime.pid(POD_ID).is_none() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), again).await.unwrap();
+    next.stop();
+}
+
+/// Whether anything runs here a while after the manager began to refuse this server.
+async fn runs_after_refusal(forget: bool) -> bool {
+    let (bed, office) = (TestBed::new(), FakeManager::new().await);
+    let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;
+    let agent = start_agent(&bed, &office, address, forget);
+    office.assign(assignment_with(1, |_| ()));
+    office.wait_for_phase(Phase::Running).await;
+    manager.stop();
+    manager.join().await.unwrap();
+    office.refuse.store(true, std::sync::atomic::Ordering::Relaxed);
+    let (_, manager) = office.serve(address).await;
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    assert_eq!(bed.runtime.pods().len(), 1, "one refusal may be a slip");
+    tokio::time::sleep(REJECTION_GRACE + Duration::from_secs(1)).await;
+    agent.stop();
+    manager.stop();
+    !bed.runtime.pods().is_empty()
+}
+
+#[tokio::test]
+async fn a_server_that_is_rejected_permanently_removes_its_pods() {
+    assert!(!runs_after_refusal(true).await);
+}
+
+#[tokio::test]
+async fn a_rejected_server_keeps_its_pods_without_forget_on_refusal() {
+    assert!(runs_after_refusal(false).await);
+}

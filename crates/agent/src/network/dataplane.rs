@@ -1,0 +1,204 @@
+//! The kernel's network state of this server, computed from what it was told. Pure.
+
+use crate::pod::desired::{Desired, is_unprivileged_system};
+use api::{
+    assignment::{Assignment, NetworkAssignment, Peer},
+    network::{
+        dataplane::{
+            BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, TUNNEL,
+            VXLAN_PORT, tunnel_mac,
+        },
+        ipv6::Prefix,
+    },
+    primitives::name::InstanceId,
+    spec::NetworkMode,
+};
+use ipnet::{Ipv4Net, Ipv6Net};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+/// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
+pub fn dataplane(assignment: &Assignment) -> Dataplane {
+    let network = &assignment.network;
+    let mut segments: Vec<_> = assignment.networks.values().cloned().collect();
+    segments.sort_by_key(|segment| segment.number);
+    Dataplane {
+        bridge: bridge(network),
+        overlay: overlay(network),
+        range: network.range,
+        ipv6: network.ipv6,
+        routes: assignment.routes.to_vec(),
+        segments,
+        mesh: network.mesh.clone(),
+        speaker: network.speaker.clone(),
+        fences: fences(assignment),
+    }
+}
+
+/// Pods that accept connections only from some addresses. The kernel takes no ranges that overlap.
+fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
+    let pods = assignment.pods.values().filter_map(|pod| Some((pod, &assignment.templates.get(&pod.template)?.allow)));
+    let fenced = pods.filter(|(_, allow)| !allow.is_empty()).flat_map(|(pod, allow)| {
+        let addresses = std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address));
+        addresses.map(move |address| (address, Ipv4Net::aggregate(allow)))
+    });
+    fenced.collect()
+}
+
+/// The bridge of the server's pods.
+pub fn bridge(network: &NetworkAssignment) -> Bridge {
+    Bridge { name: BRIDGE.to_owned(), address: gateway(network.subnet), subnet: network.subnet }
+}
+
+/// The link of one pod.
+pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> PodLink {
+    let network = &assignment.network;
+    PodLink {
+        id,
+        address: told.pod.address,
+        prefix: network.subnet.prefix_len(),
+        gateway: gateway(network.subnet),
+        bridge: BRIDGE.to_owned(),
+        network: told.template.network,
+        ipv6: network.ipv6.map(|prefix| LinkIpv6 { prefix, routes: vec![Ipv6Net::default()] }),
+        further: further_links(told, assignment),
+        delegated: told.template.containers.iter().any(is_unprivileged_system),
+    }
+}
+
+/// A pod's links to further networks. Without one to the cluster's own, the first of them leads out. The first with IPv6 has
+/// the IPv6 default route.
+fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> {
+    let networks = &assignment.networks;
+    let has_default6 = assignment.network.ipv6.is_some() && told.template.network == NetworkMode::Cluster;
+    let parts = told.pod.leases.iter().filter_map(|lease| Some((lease, networks.get(&lease.network)?)));
+    let first6 = parts.clone().position(|(_, segment)| segment.ipv6.is_some() && !has_default6);
+    let to_ipv6 = |range: &Ipv4Net| Some(ipv6_prefix(assignment, *range)?.subnet(*range));
+    let links = parts.enumerate().map(|(at, (lease, segment))| {
+        let out = at == 0 && told.template.network == NetworkMode::Attached;
+        let bridge = segment.bridge();
+        let beyond = (segment.range != segment.subnet).then_some(segment.range);
+        // Who is here as well as there needs no way around.
+        let is_own = |range: &Ipv4Net| {
+            let leased = told.pod.leases.iter().any(|lease| range.contains(&lease.address));
+            leased || told.template.network == NetworkMode::Cluster && range.contains(&told.pod.address)
+        };
+        let partner = |crossing: &CrossNetworkRule| if crossing.from == segment.range { crossing.to } else { crossing.from };
+        let partners: BTreeSet<Ipv4Net> =
+            segment.crossings.iter().filter(|one| one.allowed).map(partner).filter(|range| !is_own(range)).collect();
+        let routes6 =
+            (first6 == Some(at)).then(Ipv6Net::default).into_iter().chain(beyond.iter().chain(&partners).filter_map(to_ipv6));
+        ExtraLink {
+            ipv6: segment.ipv6.map(|prefix| LinkIpv6 { prefix, routes: routes6.collect() }),
+            number: lease.number,
+            address: lease.address,
+            prefix: segment.subnet.prefix_len(),
+            bridge: segment.lan().map_or(bridge.name, |lan| lan.interface.clone()),
+            gateway: segment.lan().map_or(bridge.address, |lan| lan.router(segment.subnet)),
+            lan: segment.lan().map(|_| LinkLan { mtu: segment.mtu }),
+            routes: out.then(Ipv4Net::default).into_iter().chain(beyond).chain(partners).collect(),
+        }
+    });
+    links.collect()
+}
+
+/// The IPv6 subnet of the network that has this range.
+fn ipv6_prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
+    if range == assignment.network.range {
+        return assignment.network.ipv6;
+    }
+    assignment.networks.values().find(|segment| segment.range == range)?.ipv6
+}
+
+/// First host address of a server's subnet: the bridge's, as in [`api::server::ServerSpec::gateway`].
+pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
+    Ipv4Addr::from(u32::from(subnet.network()).saturating_add(1))
+}
+
+fn overlay(network: &NetworkAssignment) -> Option<Overlay> {
+    if network.peers.is_empty() {
+        return None;
+    }
+    let mut remotes: Vec<Remote> = network.peers.iter().map(remote).collect();
+    remotes.sort();
+    Some(Overlay {
+        name: TUNNEL.to_owned(),
+        vni: network.vni,
+        port: VXLAN_PORT,
+        local: network.underlay,
+        address: network.subnet.network(),
+        mac: tunnel_mac(network.number),
+        number: network.number,
+        kind: network.kind,
+        remotes,
+    })
+}
+
+fn remote(peer: &Peer) -> Remote {
+    Remote {
+        number: peer.number,
+        underlay: peer.underlay,
+        address: peer.subnet.network(),
+        mac: tunnel_mac(peer.number),
+        subnet: peer.subnet,
+        key: peer.key,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use api::{assignment::Route, spec::Protocol};
+    use std::{collections::BTreeMap, sync::Arc};
+
+    #[test]
+    fn a_single_server_has_a_bridge_and_no_tunnel() {
+        let plane = dataplane(&testing::assignment(1));
+        assert_eq!(plane.bridge.address, Ipv4Addr::new(10, 70, 1, 1));
+        assert_eq!(plane.overlay, None);
+        assert_eq!(plane.range, "10.70.0.0/16".parse().unwrap());
+    }
+
+    #[test]
+    fn peers_become_remotes_in_order_of_number_with_computed_addresses() {
+        let mut assignment = testing::assignment(1);
+        assignment.network.peers = vec![testing::peer(3), testing::peer(2)];
+        let overlay = dataplane(&assignment).overlay.unwrap();
+        assert_eq!(overlay.address, Ipv4Addr::new(10, 70, 1, 0));
+        assert_eq!(overlay.mac, tunnel_mac(1));
+        assert_eq!(overlay.port, 4789);
+        let seen: Vec<_> = overlay.remotes.iter().map(|r| (r.number, r.address, r.mac)).collect();
+        assert_eq!(seen, [(2, Ipv4Addr::new(10, 70, 2, 0), tunnel_mac(2)), (3, Ipv4Addr::new(10, 70, 3, 0), tunnel_mac(3))]);
+    }
+
+    #[test]
+    fn routes_are_taken_over_as_they_are() {
+        let mut assignment = testing::assignment(1);
+        let route = Route {
+            port: 8080,
+            protocol: Protocol::Tcp,
+            address: None,
+            vip: None,
+            count: 1,
+            except: Vec::new(),
+            spread: Default::default(),
+            targets: vec!["10.70.1.2:80".parse().unwrap()],
+        };
+        assignment.routes = Arc::new(vec![route.clone()]);
+        assert_eq!(dataplane(&assignment).routes, [route]);
+    }
+
+    #[test]
+    fn a_pod_link_is_attached_to_the_bridge() {
+        let (pod, template) = (testing::pod("web/1", 9), testing::template());
+        let link = pod_link(
+            InstanceId(7),
+            &Desired { pod: &pod, template: &template, file_sources: &BTreeMap::new() },
+            &testing::assignment(1),
+        );
+        assert_eq!((link.prefix, link.gateway, link.bridge.as_str()), (24, Ipv4Addr::new(10, 70, 1, 1), "roost0"));
+    }
+}

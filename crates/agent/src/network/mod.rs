@@ -1,0 +1,6 @@
+//! The agent's part of networking: the dataplane, pods' DNS settings and address changes.
+
+pub mod address_change;
+pub mod dataplane;
+pub mod dns_config;
+pub mod reconciler;

@@ -1,0 +1,285 @@
+//! Steps with everything needed to take them: collected under the lock, taken without it.
+
+use crate::{
+    engine::{
+        context::AgentContext,
+        ledger::{Failure, PodRecord},
+        state::State,
+    },
+    files::{
+        projected::{self, FileVersions},
+        projected_writer::{self, Delivery},
+    },
+    images::pull::pull,
+    logs::previous,
+    network::dataplane,
+    pod::{
+        Pod,
+        desired::is_job,
+        run_spec::{self, PodContext},
+        steps::Step,
+    },
+    volumes,
+};
+use api::{
+    image::LocalImage,
+    network::dataplane::ExtraLink,
+    primitives::{name::InstanceId, quantity::Span},
+    spec::{ContainerKind, Limits, NetworkMode, PodTemplate},
+};
+use base::supervise::Scope;
+use driver::{
+    DriverError, Network,
+    image::BlobSource,
+    runtime::{PodRun, PodState, PodStatus, Runtime},
+};
+use std::{path::PathBuf, sync::Arc};
+
+/// A step with everything needed to take it.
+pub enum Action {
+    Pull(Vec<String>, Arc<dyn BlobSource>),
+    Link(api::network::dataplane::PodLink),
+    Run(Box<PodRun>, Arc<dyn Runtime>, PodRecord, Delivery),
+    Stop(Arc<dyn Runtime>, Span),
+    StopForRestart(Arc<dyn Runtime>, Span, PodRecord),
+    Freeze(Arc<dyn Runtime>, bool),
+    MarkHealthy(Arc<dyn Runtime>, api::Name),
+    Limit(Arc<dyn Runtime>, Vec<(api::Name, Limits)>),
+    Deliver(Delivery),
+    SaveRecord,
+    Fail(Option<api::Name>, String),
+    CountConnections,
+    /// Counts the connections of a pod in the server's network, by its main process.
+    CountHostConnections(Option<u32>),
+    Remove(Option<Arc<dyn Runtime>>, String),
+    Unlink,
+}
+
+/// What came of it.
+pub enum ActionResult {
+    Pulled(Vec<LocalImage>),
+    Linked(PathBuf, std::net::Ipv4Addr, Vec<ExtraLink>),
+    Status(PodStatus),
+    Frozen(bool),
+    Limited(Vec<Limits>),
+    Delivered(FileVersions),
+    Connections(Option<u32>),
+    RecordOnly,
+    Failed(Failure),
+    Removed,
+    Unlinked,
+}
+
+impl Action {
+    /// Everything the step needs, taken under the lock.
+    pub fn from_step(ctx: &AgentContext, state: &State, id: InstanceId, step: &Step) -> Result<Self, DriverError> {
+        let pod = state.pods.get(&id).ok_or_else(|| DriverError::fatal("the pod is forgotten"))?;
+        let runtime = |kind| ctx.runtime(kind).ok_or_else(|| runtime_unavailable(ctx, kind));
+        let assignment = || state.desired(id).zip(state.assignment.as_ref()).ok_or_else(not_assigned);
+        Ok(match step {
+            Step::Pull(digests) => Self::Pull(digests.clone(), (ctx.sources)(assignment()?.1)),
+            Step::Link => {
+                let (pod, assignment) = assignment()?;
+                Self::Link(dataplane::pod_link(id, &pod, assignment))
+            }
+            Step::Run => Self::for_start(ctx, state, id, pod)?,
+            Step::Stop(grace) => Self::Stop(runtime(pod.record.kind)?, *grace),
+            Step::StopForRestart(grace) => {
+                let record = PodRecord { revived: true, ..pod.record.clone() };
+                Self::StopForRestart(runtime(pod.record.kind)?, *grace, record)
+            }
+            Step::Freeze(frozen) => Self::Freeze(runtime(pod.record.kind)?, *frozen),
+            Step::MarkHealthy(healthy) => Self::MarkHealthy(runtime(pod.record.kind)?, healthy.clone()),
+            Step::SetLimits => {
+                let containers = assignment()?.0.template.containers.iter();
+                Self::Limit(runtime(pod.record.kind)?, containers.map(|c| (c.name.clone(), c.limits.clone())).collect())
+            }
+            Step::Deliver => {
+                Self::Deliver(Delivery::new(assignment()?.0, pod.record.given.as_ref(), &ctx.projected_dir.join(id.to_string())))
+            }
+            Step::Fail(why) => Self::Fail(assignment()?.0.template.containers.first().map(|c| c.name.clone()), why.clone()),
+            Step::CountConnections if assignment()?.0.template.network == NetworkMode::Host => {
+                Self::CountHostConnections(pod.status.as_ref().and_then(|status| status.pid))
+            }
+            Step::CountConnections => Self::CountConnections,
+            // What cannot run here has left nothing here.
+            Step::Remove if pod.status.is_none() => Self::Remove(ctx.runtime(pod.record.kind), pod.record.display.clone()),
+            Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), pod.record.display.clone()),
+            Step::Unlink => Self::Unlink,
+            Step::Halt | Step::Idle | Step::Forget | Step::Wait(_) | Step::AwaitNetwork => Self::SaveRecord,
+        })
+    }
+
+    fn for_start(ctx: &AgentContext, state: &State, id: InstanceId, pod: &Pod) -> Result<Self, DriverError> {
+        let netns = pod.netns.clone().ok_or_else(not_assigned)?;
+        let told = state.desired(id).ok_or_else(not_assigned)?;
+        let (mut run, runtime) = pod_run(ctx, state, id, netns)?;
+        let leases = state.leases(id);
+        run.leases = leases.iter().map(|lease| volumes::leases::directory(ctx).join(lease)).collect();
+        let asked = pod.record.halted || pod.record.asked.is_none_or(|asked| told.pod.restarts > asked);
+        let record = PodRecord {
+            display: told.pod.display.clone(),
+            kind: container_kind(told.template)?,
+            grace: told.grace(),
+            asked: Some(told.pod.restarts),
+            starts: pod.record.starts,
+            asked_at: if asked { pod.record.starts } else { pod.record.asked_at },
+            revived: false,
+            healthy: false,
+            halted: false,
+            starting: true,
+            failed: None,
+            limits: Some(run_spec::limits(told.template)),
+            given: Some(projected::versions(told.template, told.file_sources)),
+            volumes: volumes::mounted_by(state, id, told.template),
+            leases,
+        };
+        // The files and the record come from one assignment, so the record names the versions that are written.
+        Ok(Self::Run(Box::new(run), runtime, record, Delivery::new(told, None, &ctx.projected_dir.join(id.to_string()))))
+    }
+
+    /// Takes the step.
+    pub async fn perform(self, ctx: &Arc<AgentContext>, id: InstanceId) -> Result<ActionResult, DriverError> {
+        let action = match self {
+            Self::Deliver(delivery) => return projected_writer::deliver(ctx, id, delivery).await.map(ActionResult::Delivered),
+            other => other,
+        };
+        let content = match action {
+            Self::Pull(..) => Some(Arc::clone(&ctx.content).read_owned().await),
+            _ => None,
+        };
+        let ctx = Arc::clone(ctx);
+        let result = Scope::blocking(move || {
+            let _content = content;
+            action.perform_blocking(&ctx, id)
+        });
+        result.await.unwrap_or_else(|crashed| Err(DriverError::retryable(crashed)))
+    }
+
+    fn perform_blocking(self, ctx: &AgentContext, id: InstanceId) -> Result<ActionResult, DriverError> {
+        let network: &dyn Network = ctx.drivers.network.as_ref();
+        Ok(match self {
+            Self::Pull(digests, source) => ActionResult::Pulled(pull(ctx, &digests, source.as_ref())?),
+            Self::Link(link) => ActionResult::Linked(network.ensure_pod(&link)?, link.address, link.further),
+            Self::Run(run, runtime, record, delivery) => {
+                ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
+                let asked = volumes::creatable_bind_mounts(ctx.lock().desired(id).ok_or_else(not_assigned)?.template);
+                delivery.write(&ctx.secrets)?;
+                volumes::create_bind_sources(&asked, &run, ctx.drivers.inspect.as_ref())?;
+                volumes::prepare_all(ctx, &run)?;
+                reset_delegated_network(ctx, id, runtime.as_ref())?;
+                ActionResult::Status(runtime.ensure(&run)?)
+            }
+            Self::Stop(runtime, grace) => ActionResult::Status(runtime.stop(id, grace)?),
+            Self::StopForRestart(runtime, grace, record) => {
+                // First, so that whoever comes after us knows that it is to be started again.
+                ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
+                ActionResult::Status(runtime.stop(id, grace)?)
+            }
+            Self::Freeze(runtime, frozen) => runtime.freeze(id, frozen).map(|()| ActionResult::Frozen(frozen))?,
+            Self::MarkHealthy(runtime, healthy) => ActionResult::Status(runtime.mark_healthy(id, &healthy)?),
+            Self::Limit(runtime, limits) => {
+                runtime.set_limits(id, &limits)?;
+                ActionResult::Limited(limits.into_iter().map(|(_, limits)| limits).collect())
+            }
+            Self::SaveRecord | Self::Deliver(_) => ActionResult::RecordOnly,
+            Self::Fail(container, message) => {
+                let last_lines = container.map(|name| ctx.last_lines(id, &name)).unwrap_or_default();
+                ActionResult::Failed(Failure { message, last_lines, exit_code: None })
+            }
+            Self::CountHostConnections(pid) => {
+                ActionResult::Connections(Some(pid.map_or(0, |pid| ctx.drivers.ports.connections(pid))))
+            }
+            Self::CountConnections => ActionResult::Connections(count_connections(network, id)),
+            Self::Remove(runtime, name) => {
+                if is_job(&name) {
+                    let logs = ctx.drivers.inspect.log_directory(id);
+                    // One that never ran has none. Without room for them they go.
+                    let _ = previous::retain_logs(&ctx.state_dir.join(previous::PREVIOUS_LOGS_DIR), id, &name, &logs);
+                }
+                runtime.map_or(Ok(()), |runtime| volumes::remove_pod(ctx, runtime.as_ref(), id, &name))?;
+                projected_writer::remove(&ctx.projected_dir, id);
+                ActionResult::Removed
+            }
+            Self::Unlink => network.remove_pod(id).map(|()| ActionResult::Unlinked)?,
+        })
+    }
+}
+
+/// Replaces the network namespace of a stopped system container, so that it boots without the firewall rules, routes and interfaces
+/// of its last run. The new namespace has the same path.
+fn reset_delegated_network(ctx: &AgentContext, id: InstanceId, runtime: &dyn Runtime) -> Result<(), DriverError> {
+    let link = {
+        let state = ctx.lock();
+        let (pod, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(not_assigned)?;
+        dataplane::pod_link(id, &pod, assignment)
+    };
+    if link.delegated && runtime.observe()?.iter().all(|status| status.id != id || status.state == PodState::Stopped) {
+        ctx.drivers.network.remove_pod(id)?;
+        ctx.drivers.network.ensure_pod(&link)?;
+    }
+    Ok(())
+}
+
+/// Why containers of this kind cannot run here.
+pub fn runtime_unavailable(ctx: &AgentContext, kind: ContainerKind) -> DriverError {
+    let infos = ctx.drivers.runtimes.iter().map(|runtime| runtime.info());
+    let why = infos.filter(|info| info.kind == kind).find_map(|info| info.unavailable);
+    let what = match kind {
+        ContainerKind::App => "application containers",
+        ContainerKind::System => "system containers",
+    };
+    DriverError::fatal(match why {
+        Some(why) => format!("{what} cannot run on this server: {why}"),
+        None => format!("{what} cannot run on this server: it has no runtime for them"),
+    })
+}
+
+fn not_assigned() -> DriverError {
+    DriverError::retryable("nothing is told of it any more")
+}
+
+/// A pod as it would be run now, in this namespace, and what would run it.
+pub fn pod_run(
+    ctx: &AgentContext,
+    state: &State,
+    id: InstanceId,
+    netns: PathBuf,
+) -> Result<(PodRun, Arc<dyn Runtime>), DriverError> {
+    let (told, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(not_assigned)?;
+    let kind = container_kind(told.template)?;
+    let runtime = ctx.runtime(kind).ok_or_else(|| runtime_unavailable(ctx, kind))?;
+    let is_first_run = state.pods.get(&id).is_none_or(|pod| pod.record.starts == 0);
+    let machine = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
+    let given = ctx.projected_dir.join(id.to_string());
+    let place = PodContext {
+        id,
+        pod: told.pod,
+        network: &assignment.network,
+        machine: &machine,
+        netns,
+        volumes: &ctx.volumes,
+        projected_dir: &given,
+        is_first_run,
+    };
+    let mut run = run_spec::pod_run(told.template, &state.images, &place).map_err(DriverError::fatal)?;
+    for (container, template) in run.containers.iter_mut().zip(&told.template.containers) {
+        container.mounts.splice(..0, volumes::implied_mounts(ctx, state, id, template));
+    }
+    Ok((run, runtime))
+}
+
+fn container_kind(template: &PodTemplate) -> Result<ContainerKind, DriverError> {
+    let mut kinds = template.containers.iter().map(|container| container.kind);
+    let first = kinds.next().ok_or_else(|| DriverError::fatal("the pod has no containers"))?;
+    if kinds.all(|kind| kind == first) {
+        Ok(first)
+    } else {
+        Err(DriverError::fatal("the pod mixes application and system containers: use one kind in a pod"))
+    }
+}
+
+/// A drain that cannot count waits for its time-out.
+fn count_connections(network: &dyn Network, id: InstanceId) -> Option<u32> {
+    network.connections(id).inspect_err(|error| tracing::warn!(%id, %error, "connections cannot be counted")).ok()
+}

@@ -1,0 +1,275 @@
+//! Workers: each looks after one pod, a step at a time, until there is nothing to do.
+
+use crate::{
+    engine::{
+        context::AgentContext,
+        ledger::{Failure, PodRecord},
+        state::State,
+    },
+    files::projected,
+    health::{self, probe},
+    pod::{
+        Pod,
+        action::{Action, ActionResult},
+        steps::Step,
+    },
+};
+use api::primitives::name::InstanceId;
+use base::supervise::Scope;
+use driver::DriverError;
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{Notify, Semaphore, SemaphorePermit},
+    time::Instant,
+};
+
+/// What a worker does next.
+enum Next {
+    End,
+    Wait(Duration, Arc<Notify>),
+    Queue(Pool),
+    Save(PodRecord),
+    Forget,
+    Act(Step, Action),
+    Impossible(Step, DriverError),
+}
+
+/// A bound on work of one sort.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    Pulls,
+    PodWork,
+    Stops,
+}
+
+/// Has one pod looked after.
+pub fn spawn(ctx: Arc<AgentContext>, id: InstanceId) {
+    ctx.scope.clone().critical_job("worker", reconcile_pod(ctx, id));
+}
+
+/// Looks after one pod until there is nothing to do.
+async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
+    let mut permit: Option<(Pool, SemaphorePermit<'_>)> = None;
+    loop {
+        let next = decide(&ctx, id, permit.as_ref().map(|(pool, _)| *pool));
+        if !matches!(next, Next::Act(..)) {
+            permit = None;
+        }
+        match next {
+            Next::End => return,
+            Next::Wait(pause, wake) => {
+                tokio::select! {
+                    () = wake.notified() => {}
+                    () = tokio::time::sleep(pause) => {}
+                }
+            }
+            Next::Queue(pool) => match ctx.pool(pool).acquire().await {
+                Ok(own) => permit = Some((pool, own)),
+                Err(_) => return,
+            },
+            Next::Save(record) => save(&ctx, id, record).await,
+            Next::Forget => {
+                remove_record(&ctx, id).await;
+            }
+            Next::Act(step, action) => {
+                let result = action.perform(&ctx, id).await;
+                finish_step(&ctx, id, &step, result);
+            }
+            Next::Impossible(step, error) => finish_step(&ctx, id, &step, Err(error)),
+        }
+    }
+}
+
+impl AgentContext {
+    const fn pool(&self, pool: Pool) -> &Semaphore {
+        match pool {
+            Pool::Pulls => &self.pulls,
+            Pool::PodWork => &self.pod_work,
+            Pool::Stops => &self.stops,
+        }
+    }
+}
+
+const fn pool_of(step: &Step) -> Option<Pool> {
+    match step {
+        Step::Pull(_) => Some(Pool::Pulls),
+        Step::Link | Step::Run | Step::Remove | Step::Unlink => Some(Pool::PodWork),
+        Step::Stop(_) | Step::StopForRestart(_) => Some(Pool::Stops),
+        _ => None,
+    }
+}
+
+fn decide(ctx: &Arc<AgentContext>, id: InstanceId, held: Option<Pool>) -> Next {
+    let now = base::env::timer();
+    let mut state = ctx.lock();
+    let step = state.next_step(id, now);
+    let idle = matches!(step, Step::Idle | Step::AwaitNetwork | Step::Wait(_));
+    let changes = state.invalidate_record(id, &step);
+    let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
+    if (idle || changes) && pod.needs_save() {
+        return Next::Save(pod.record.clone());
+    }
+    match (step, held) {
+        (Step::Idle | Step::AwaitNetwork, _) => {
+            (pod.has_worker, pod.work_started) = (false, false);
+            ctx.dirty.wake();
+            Next::End
+        }
+        (Step::Wait(pause), _) => Next::Wait(pause, Arc::clone(&pod.wake)),
+        (Step::Forget, _) => Next::Forget,
+        (step, held) if pool_of(&step).is_some() && pool_of(&step) != held => pool_of(&step).map_or(Next::End, Next::Queue),
+        (step, _) => {
+            let next = prepare(ctx, &mut state, id, step);
+            ctx.dirty.wake();
+            next
+        }
+    }
+}
+
+/// Everything the step needs, taken under the lock.
+fn prepare(ctx: &Arc<AgentContext>, state: &mut State, id: InstanceId, step: Step) -> Next {
+    let action = Action::from_step(ctx, state, id, &step);
+    let is_barred = state.volume_block(id, base::env::timer()).is_some();
+    let asked = state.desired(id).map(|told| told.pod.restarts);
+    let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
+    pod.start_attempt(asked);
+    pod.work_started |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
+    pod.acting = matches!(
+        step,
+        Step::Run | Step::Stop(_) | Step::StopForRestart(_) | Step::Freeze(_) | Step::MarkHealthy(_) | Step::Remove
+    );
+    match action {
+        Ok(Action::Run(run, runtime, record, files)) => {
+            pod.on_starting(&record);
+            Next::Act(step, Action::Run(run, runtime, record, files))
+        }
+        Ok(Action::StopForRestart(runtime, grace, record)) => {
+            pod.on_restarting(&record);
+            if is_barred {
+                pod.mark_stopped_deliberately();
+            }
+            Next::Act(step, Action::StopForRestart(runtime, grace, record))
+        }
+        Ok(action) => {
+            if matches!(step, Step::Stop(_)) {
+                pod.mark_stopped_deliberately();
+            }
+            Next::Act(step, action)
+        }
+        Err(error) => Next::Impossible(step, error),
+    }
+}
+
+async fn save(ctx: &Arc<AgentContext>, id: InstanceId, record: PodRecord) {
+    let (ledger, written) = (ctx.ledger.clone(), record.clone());
+    let result = Scope::blocking(move || ledger.write_record(id, &written)).await;
+    let failed = result.and_then(|done| done.map_err(|e| e.to_string())).err();
+    let written = failed.is_none();
+    ctx.set_problem("record", failed);
+    // Also after a failure: the worker does not wait for a disk. Who looks at the disk has it written later.
+    if let Some(pod) = ctx.lock().pods.get_mut(&id) {
+        pod.mark_saved(record, written);
+    }
+}
+
+async fn remove_record(ctx: &Arc<AgentContext>, id: InstanceId) {
+    let ledger = ctx.ledger.clone();
+    let result = Scope::blocking(move || ledger.remove_record(id)).await;
+    ctx.set_problem("ledger", result.and_then(|done| done.map_err(|e| e.to_string())).err());
+    let mut state = ctx.lock();
+    if state.is_gone(id, base::env::timer()) {
+        state.pods.remove(&id);
+        drop(state);
+        ctx.dirty.wake();
+    }
+}
+
+fn finish_step(ctx: &Arc<AgentContext>, id: InstanceId, step: &Step, result: Result<ActionResult, DriverError>) {
+    let now = base::env::timer();
+    let mut state = ctx.lock();
+    let begun = match result {
+        Ok(done) => state.on_step_succeeded(id, step, done, now),
+        Err(error) => {
+            state.on_step_failed(id, step, error, now);
+            None
+        }
+    };
+    if let Some(pod) = state.pods.get_mut(&id) {
+        (pod.acting, pod.epoch) = (false, pod.epoch.wrapping_add(1));
+    }
+    drop(state);
+    ctx.dirty.wake();
+    if let Some((run, checks)) = begun {
+        probe::start(ctx, id, run, checks);
+    }
+}
+
+/// What becomes of a step.
+impl State {
+    /// Forgets what the step is about to change in a running pod; false if it changes nothing there. The step may fail halfway. If the
+    /// change is then taken back, a record of the old state would say that nothing is to be done.
+    fn invalidate_record(&mut self, id: InstanceId, step: &Step) -> bool {
+        let has =
+            self.desired(id).filter(|_| *step == Step::Deliver).map(|told| projected::versions(told.template, told.file_sources));
+        let Some(Pod { record, .. }) = self.pods.get_mut(&id) else { return false };
+        match (step, has) {
+            (_, Some(has)) => record.given = record.given.as_ref().map(|had| projected::in_progress_versions(had, &has)),
+            (Step::SetLimits, _) => record.limits = Some(Vec::new()),
+            _ => return false,
+        }
+        true
+    }
+
+    /// The step worked. When a run began: its number, and how many checks begin.
+    fn on_step_succeeded(&mut self, id: InstanceId, step: &Step, done: ActionResult, now: Instant) -> Option<(u64, usize)> {
+        let mut checks = Vec::new();
+        if let Some(told) = self.desired(id).filter(|_| *step == Step::Run) {
+            checks = health::trackers(told.template, false);
+            let volumes: Vec<String> = told.template.volumes().map(str::to_owned).collect();
+            self.usage.volumes.extend(volumes);
+        }
+        if let ActionResult::Pulled(images) = done {
+            self.images.extend(images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))));
+            self.pods.get_mut(&id)?.on_step_succeeded(step);
+            return None;
+        }
+        let pod = self.pods.get_mut(&id)?;
+        pod.on_step_succeeded(step);
+        match done {
+            ActionResult::Pulled(_) => {}
+            ActionResult::Linked(netns, address, further) => {
+                (pod.netns, pod.linked, pod.address, pod.further) = (Some(netns), true, Some(address), further)
+            }
+            ActionResult::Status(status) if *step == Step::Run => {
+                let count = checks.len();
+                pod.on_started(checks, status, now);
+                return Some((pod.run, count));
+            }
+            ActionResult::Status(status) => pod.update_status(Some(status), now),
+            ActionResult::Frozen(frozen) => pod.set_frozen(frozen),
+            ActionResult::Limited(limits) => pod.record.limits = Some(limits),
+            ActionResult::Delivered(versions) => pod.record.given = Some(versions),
+            ActionResult::Connections(count) => pod.record_connections(count, now),
+            ActionResult::RecordOnly => (pod.record.halted, pod.record.failed) = (true, None),
+            ActionResult::Failed(failure) => pod.record.failed = Some(failure),
+            ActionResult::Removed => {
+                pod.update_status(None, now);
+                (pod.record.asked, pod.record.starting) = (None, false);
+            }
+            ActionResult::Unlinked => (pod.netns, pod.linked) = (None, false),
+        }
+        None
+    }
+
+    /// The step failed: again later, or, when a start cannot work whatever happens, never.
+    fn on_step_failed(&mut self, id: InstanceId, step: &Step, error: DriverError, now: Instant) {
+        tracing::warn!(%id, ?step, %error, "step failed");
+        let Some(pod) = self.pods.get_mut(&id) else { return };
+        let start = matches!(step, Step::Pull(_) | Step::Link | Step::Run) && !pod.is_up();
+        if start && !error.retryable {
+            pod.fail_permanently(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
+        } else {
+            pod.on_step_failed(step, error.message, now);
+        }
+    }
+}

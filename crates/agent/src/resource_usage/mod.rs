@@ -1,0 +1,143 @@
+//! How much of the server is in use, and by whom.
+
+pub mod samples;
+
+use crate::{engine::context::AgentContext, resource_usage::samples::UsageReading, volumes};
+use api::{
+    primitives::{
+        name::InstanceId,
+        quantity::{Bytes, Timestamp},
+    },
+    report::ServerUsage,
+};
+use base::supervise::Scope;
+use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
+
+/// Looked at this often; as often as an unchanged report is sent.
+pub const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Processor time since boot, in ticks, over all processors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Ticks {
+    busy: u64,
+    all: u64,
+    processors: u64,
+}
+
+/// Looks for ever.
+pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+    let mut before = Ticks::default();
+    loop {
+        let state_dir = ctx.state_dir.clone();
+        let (usage, ticks) = Scope::blocking(move || read_server_usage(&state_dir, before)).await?;
+        before = ticks;
+        ctx.lock().usage = usage;
+        update_oom_kills(&ctx).await?;
+        ctx.dirty.wake();
+        tokio::time::sleep_until(base::env::next_tick(MEASURE_INTERVAL)).await;
+    }
+}
+
+/// Takes samples of what runs, for ever.
+pub async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
+    loop {
+        let own = Arc::clone(&ctx);
+        let look = Scope::blocking(move || read_pod_usage(&own)).await?;
+        ctx.samples().record(&look);
+        tokio::time::sleep_until(base::env::next_tick(samples::SAMPLE_INTERVAL)).await;
+    }
+}
+
+fn read_pod_usage(ctx: &AgentContext) -> UsageReading {
+    let (instances, up): (BTreeSet<InstanceId>, Vec<InstanceId>) = {
+        let state = ctx.lock();
+        let up = state.pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+        (state.pods.keys().copied().collect(), up)
+    };
+    let used = up.into_iter().filter_map(|id| Some((id, ctx.drivers.inspect.usage(id).ok()?))).collect();
+    UsageReading { at: Timestamp(base::env::now_millis()), when: base::env::timer(), instances, used }
+}
+
+/// Notes which pods had processes killed for want of memory.
+async fn update_oom_kills(ctx: &Arc<AgentContext>) -> Result<(), String> {
+    let up: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+    let inspect = Arc::clone(&ctx.drivers.inspect);
+    let look = move || up.into_iter().filter_map(|id| Some((id, inspect.oom_kills(id).ok()?))).collect::<Vec<_>>();
+    let counted = Scope::blocking(look).await?;
+    let mut state = ctx.lock();
+    for (id, starved) in counted {
+        if let Some(pod) = state.pods.get_mut(&id) {
+            pod.oom_kills = starved;
+        }
+    }
+    Ok(())
+}
+
+fn read_server_usage(state_dir: &Path, before: Ticks) -> (ServerUsage, Ticks) {
+    let now = parse_ticks(&fs::read_to_string("/proc/stat").unwrap_or_default());
+    let memory = used_memory(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
+    let disk =
+        nix::sys::statvfs::statvfs(state_dir).map_or(0, |stat| stat.blocks_available().saturating_mul(stat.fragment_size()));
+    let volumes = volumes::names(&state_dir.join(volumes::VOLUMES_DIR));
+    (ServerUsage { memory: Bytes(memory), cpu_milli: cpu_millicores(before, now), disk_free: Bytes(disk), volumes }, now)
+}
+
+/// Thousandths of a core in use between two looks.
+fn cpu_millicores(before: Ticks, now: Ticks) -> u32 {
+    let (busy, all) = (now.busy.saturating_sub(before.busy), now.all.saturating_sub(before.all));
+    let milli = busy.saturating_mul(1000).saturating_mul(now.processors).checked_div(all).unwrap_or(0);
+    u32::try_from(milli).unwrap_or(u32::MAX)
+}
+
+/// From /proc/stat (proc_stat(5)): user nice system idle iowait irq softirq steal; the first line sums all processors.
+fn parse_ticks(stat: &str) -> Ticks {
+    let mut out = Ticks::default();
+    for line in stat.lines().take_while(|line| line.starts_with("cpu")) {
+        let mut fields = line.split_whitespace();
+        if fields.next() != Some("cpu") {
+            out.processors += 1;
+            continue;
+        }
+        let values: Vec<u64> = fields.take(8).filter_map(|value| value.parse().ok()).collect();
+        let idle: u64 = values.iter().skip(3).take(2).sum();
+        out.all = values.iter().sum();
+        out.busy = out.all.saturating_sub(idle);
+    }
+    out
+}
+
+/// Bytes that are not available, from /proc/meminfo (proc_meminfo(5)).
+fn used_memory(meminfo: &str) -> u64 {
+    let field = |name: &str| {
+        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let total = field("MemTotal:").unwrap_or(0);
+    total.saturating_sub(field("MemAvailable:").unwrap_or(total)).saturating_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cpu_usage_is_the_difference_of_two_readings_over_all_cores() {
+        let first = parse_ticks("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 1 1\ncpu1 1 1\nintr 5\n");
+        let second = parse_ticks("cpu  150 0 150 750 150 0 0 0 0 0\ncpu0 1 1\ncpu1 1 1\nintr 5\n");
+        assert_eq!(first, Ticks { busy: 200, all: 1000, processors: 2 });
+        assert_eq!(cpu_millicores(first, second), 1000);
+        assert_eq!(cpu_millicores(first, first), 0);
+    }
+
+    #[test]
+    fn memory_in_use_is_what_is_not_available() {
+        assert_eq!(used_memory("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:  400 kB\n"), 600 * 1024);
+        assert_eq!(used_memory(""), 0);
+    }
+
+    #[test]
+    fn this_machine_has_processors_and_memory() {
+        let (usage, now) = read_server_usage(Path::new("/"), Ticks::default());
+        assert!(now.processors > 0 && usage.memory.0 > 0 && usage.disk_free.0 > 0);
+    }
+}

@@ -1,0 +1,119 @@
+//! Whether its volumes let a pod run. Pure.
+
+use api::{
+    Name, Span,
+    assignment::Assignment,
+    spec::PodTemplate,
+    volume::{
+        AssignedVolume, Role,
+        lease::{HolderLease, TakeoverTimer},
+        shared_storage::{MountState, SourceReport},
+    },
+};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// What this server knows about its volumes.
+#[derive(Default)]
+pub struct VolumeGate {
+    pub volumes: BTreeMap<String, VolumeState>,
+    /// The leases that it holds, by [`lease_name`], and until when a pod may start under each.
+    pub tenures: BTreeMap<String, (HolderLease, Instant)>,
+    /// Volumes and trees that somebody works on.
+    pub claims: BTreeSet<String>,
+    /// The last look at each share and pool.
+    pub sources: BTreeMap<Name, SourceReport>,
+}
+
+#[derive(Default)]
+pub struct VolumeState {
+    /// The assignment that the files on disk agree with.
+    pub applied: Option<AssignedVolume>,
+    /// Why they do not.
+    pub failure: Option<String>,
+    /// Why the last scheduled snapshot failed.
+    pub warning: Option<String>,
+    /// Set during a snapshot or a restore.
+    pub block: Option<Block>,
+    promise: Option<TakeoverTimer>,
+}
+
+impl VolumeState {
+    /// This server's promise not to take the volume over.
+    pub fn promise(&mut self, now: u64, lease: Span) -> &mut TakeoverTimer {
+        self.promise.get_or_insert(TakeoverTimer::new(now, lease))
+    }
+
+    /// The epoch in which this server has the data in place.
+    pub fn held_epoch(&self) -> Option<u64> {
+        self.applied.as_ref().filter(|settled| settled.role == Role::Holder).map(|settled| settled.epoch)
+    }
+}
+
+/// What a pod may not do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Block {
+    /// It may go on running.
+    Start,
+    /// It is stopped, and started again later.
+    Run,
+}
+
+/// Names a lease. A pod that was started under other leases than it needs now is restarted.
+pub fn lease_name(name: &str, volume: &AssignedVolume) -> Option<String> {
+    volume.lease.map(|lease| format!("{name}@{}-{}", volume.epoch, lease.0))
+}
+
+/// The leases that a pod needs.
+pub fn leases(assignment: &Assignment, template: &PodTemplate) -> BTreeSet<String> {
+    template.volumes().filter_map(|name| lease_name(name, assignment.volumes.get(name)?)).collect()
+}
+
+impl VolumeGate {
+    pub fn volume_mut(&mut self, name: &str) -> &mut VolumeState {
+        self.volumes.entry(name.to_owned()).or_default()
+    }
+
+    /// The strictest bar on a pod, and its reason.
+    pub fn block(&self, assignment: &Assignment, template: &PodTemplate, now: Instant) -> Option<(Block, String)> {
+        template.volumes().filter_map(|name| self.volume_block(name, assignment.volumes.get(name), now)).max()
+    }
+
+    /// Whether a change of a share or pool has not been carried out yet.
+    pub fn has_pending_changes(&self, assignment: &Assignment) -> bool {
+        // A removal that has failed is reported without a version.
+        self.sources
+            .iter()
+            .any(|(name, seen)| assignment.shared.get(name).map(|told| told.changed).unwrap_or_default() != seen.changed)
+    }
+
+    /// Why the volumes of a share or pool cannot be touched now.
+    pub fn unavailable_reason(&self, source: &Name) -> Option<String> {
+        match self.sources.get(source).map(|seen| &seen.mount) {
+            Some(MountState::Ready(_)) => None,
+            Some(MountState::Failed(why)) => Some(format!("waits for {source}: {why}")),
+            _ => Some(format!("waits for {source}, which is not mounted here")),
+        }
+    }
+
+    fn volume_block(&self, name: &str, told: Option<&AssignedVolume>, now: Instant) -> Option<(Block, String)> {
+        let state = self.volumes.get(name);
+        let because = |block, why: &str| Some((block, format!("volume {name} {why}")));
+        if let Some(why) = told.and_then(|told| self.unavailable_reason(told.storage.source.as_ref()?)) {
+            return because(Block::Start, &why);
+        }
+        let is_valid = |lease: String| self.tenures.get(&lease).is_some_and(|(_, until)| now < *until);
+        match (told.filter(|told| told.role != Role::Shared), state.and_then(|state| state.block)) {
+            (_, Some(Block::Run)) => because(Block::Run, "is being restored"),
+            (Some(told), _) if told.role != Role::Holder => because(Block::Run, "is not on this server"),
+            (Some(told), _) if told.pause.is_some() => because(Block::Run, "is being moved"),
+            (_, Some(Block::Start)) => because(Block::Start, "is being copied"),
+            (Some(told), _) if state.and_then(VolumeState::held_epoch) != Some(told.epoch) => {
+                let failure = state.and_then(|state| state.failure.clone());
+                failure.map(|why| (Block::Start, why)).or_else(|| because(Block::Start, "is not ready yet"))
+            }
+            (Some(told), _) if !lease_name(name, told).is_none_or(is_valid) => because(Block::Start, "waits for its lease"),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Keeps others away from a volume: other work on it, and the pods that write to it. Everything here blocks.
+
+use crate::{
+    engine::{context::AgentContext, state::State},
+    pod::hold::Hold,
+    volumes::gate::Block,
+};
+use api::{Error, InstanceId, Kind};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+
+/// Longest wait for other work on a volume, and for a pod beyond its grace period.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time between two looks.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Waits until something is so. `otherwise` is the sentence of the error.
+pub fn wait_until(
+    ctx: &AgentContext,
+    timeout: Duration,
+    message: &str,
+    mut condition: impl FnMut(&mut State) -> bool,
+) -> io::Result<()> {
+    let began = base::env::instant();
+    while !condition(&mut ctx.lock()) {
+        if began.elapsed() > timeout {
+            return Err(io::Error::other(Error::conflict(message)));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// The right to change a volume, or one of its trees. A tree is claimed before its volume.
+pub struct VolumeLock<'a>(&'a AgentContext, String);
+
+impl<'a> VolumeLock<'a> {
+    pub fn volume(ctx: &'a AgentContext, name: &str) -> io::Result<Self> {
+        Self::with_timeout(ctx, name, "", WAIT_TIMEOUT)
+    }
+
+    pub fn tree(ctx: &'a AgentContext, name: &str, tree: &str) -> io::Result<Self> {
+        Self::with_timeout(ctx, name, tree, WAIT_TIMEOUT)
+    }
+
+    pub fn with_timeout(ctx: &'a AgentContext, name: &str, tree: &str, timeout: Duration) -> io::Result<Self> {
+        let (key, busy) = (format!("{name}/{tree}"), format!("volume {name} is busy with a snapshot or a copy: try again later"));
+        wait_until(ctx, timeout, &busy, |state| state.gate.claims.insert(key.clone()))?;
+        Ok(Self(ctx, key))
+    }
+}
+
+impl Drop for VolumeLock<'_> {
+    fn drop(&mut self) {
+        self.0.lock().gate.claims.remove(&self.1);
+    }
+}
+
+/// The pods that mount a volume, including those that are being removed.
+pub fn pods_using(state: &State, name: &str) -> Vec<InstanceId> {
+    let is_told = |id| state.desired(id).is_some_and(|told| told.template.volumes().any(|own| own == name));
+    state.pods.iter().filter(|(id, pod)| is_told(**id) || pod.record.volumes.contains(name)).map(|(id, _)| *id).collect()
+}
+
+/// Whether no process has the volume mounted.
+pub fn is_idle(state: &State, name: &str) -> bool {
+    pods_using(state, name).iter().filter_map(|id| state.pods.get(id)).all(|pod| !pod.is_up() && !pod.acting)
+}
+
+/// Waits until the pods of a volume have stopped. The caller knows that they were told to.
+pub fn wait_until_stopped(ctx: &AgentContext, name: &str) -> io::Result<()> {
+    let grace = ctx.lock().pods.values().map(|pod| pod.record.grace).max().unwrap_or_default();
+    wait_until(ctx, grace.duration() + WAIT_TIMEOUT, &format!("the containers of volume {name} do not stop"), |state| {
+        is_idle(state, name)
+    })
+}
+
+/// Nothing writes to some claimed volumes until this is dropped.
+pub struct Quiesced<'a> {
+    ctx: &'a Arc<AgentContext>,
+    names: BTreeSet<String>,
+    holds: Vec<Hold>,
+}
+
+impl<'a> Quiesced<'a> {
+    fn new(ctx: &'a Arc<AgentContext>, names: BTreeSet<String>, block: Block) -> Self {
+        names.iter().for_each(|name| ctx.lock().gate.volume_mut(name).block = Some(block));
+        Self { ctx, names, holds: Vec::new() }
+    }
+
+    /// Freezes their pods.
+    pub fn freeze(ctx: &'a Arc<AgentContext>, names: BTreeSet<String>) -> io::Result<Self> {
+        let mut quiet = Self::new(ctx, names, Block::Start);
+        let pods: BTreeSet<InstanceId> = quiet.names.iter().flat_map(|name| pods_using(&ctx.lock(), name)).collect();
+        for id in pods {
+            match Hold::acquire(ctx, id) {
+                Err(error) if error.kind == Kind::NotFound => {}
+                hold => quiet.holds.push(hold.map_err(io::Error::other)?),
+            }
+        }
+        quiet.holds.iter_mut().try_for_each(Hold::freeze).map_err(io::Error::other)?;
+        Ok(quiet)
+    }
+
+    /// Stops their pods. They start again afterwards.
+    pub fn stop(ctx: &'a Arc<AgentContext>, names: BTreeSet<String>) -> io::Result<Self> {
+        let quiet = Self::new(ctx, names, Block::Run);
+        ctx.wake_all_workers();
+        quiet.names.iter().try_for_each(|name| wait_until_stopped(ctx, name))?;
+        Ok(quiet)
+    }
+}
+
+impl Drop for Quiesced<'_> {
+    fn drop(&mut self) {
+        self.holds.clear();
+        self.names.iter().for_each(|name| self.ctx.lock().gate.volume_mut(name).block = None);
+        self.ctx.wake_all_workers();
+    }
+}

@@ -1,0 +1,290 @@
+//! Named volumes: made when they are first mounted, as users of docker know it. A new volume begins with what the image has at that
+//! place, owners and permissions included, so that a program which is not root can write to its own.
+
+pub mod anonymous;
+pub mod backup;
+pub mod gate;
+pub mod leases;
+pub mod lifecycle;
+mod locks;
+pub mod roles;
+pub mod shared_storage;
+pub mod snapshots;
+pub mod staging;
+mod store;
+pub mod transfer;
+mod volumes_from;
+
+pub use driver::volume::VOLUMES_DIR;
+
+use crate::{
+    engine::{context::AgentContext, state::State},
+    pod::run_spec,
+};
+use api::{
+    primitives::name::{InstanceId, Name},
+    spec::{ContainerTemplate, Mount, PodTemplate},
+    volume::Role,
+};
+use driver::{
+    DriverError,
+    runtime::{Inspect, MountRun, PodRun, Runtime},
+};
+use nix::{
+    errno::Errno,
+    fcntl::{AT_FDCWD, OFlag, RenameFlags, renameat2},
+};
+use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    fs::{self, File},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+use store::VolumeStore;
+
+/// What is not complete yet begins so. No volume's own name begins with a dot.
+const INCOMPLETE_PREFIX: &str = ".new-";
+
+/// The volumes that are there.
+pub fn names(volumes: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(volumes).into_iter().flatten().filter_map(Result::ok);
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|name| api::spec::validate::is_volume_name(name))
+        .collect()
+}
+
+/// Reports the volumes that are there now.
+pub fn report(ctx: &AgentContext) {
+    let names = names(&ctx.volumes);
+    ctx.lock().usage.volumes = names;
+    ctx.dirty.wake();
+    ctx.storage.wake();
+}
+
+/// Makes sure that this server still knows its assignment after a power cut.
+fn flush_assignment(ctx: &AgentContext) -> io::Result<()> {
+    if ctx.lock().unwritten {
+        return Err(io::Error::other("the server cannot write its assignment to its disk"));
+    }
+    ctx.ledger.flush().map_err(io::Error::other)
+}
+
+/// The directory of a volume's snapshots.
+pub fn snapshots_dir(ctx: &AgentContext, name: &str) -> PathBuf {
+    store::default_location(ctx, name).trees().join(store::SNAPSHOTS)
+}
+
+/// Takes over such a directory that has arrived with a container.
+pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::Result<()> {
+    if !arrived.exists() {
+        return Ok(());
+    }
+    let adopted = VolumeStore::find(ctx, name)
+        .and_then(|disk| disk.provision())
+        .and_then(|()| fs::rename(arrived, snapshots_dir(ctx, name)));
+    ctx.storage.wake();
+    adopted.map_err(store::volume_error(ctx, name))
+}
+
+/// Gets the volumes of a pod ready. One that has a record is never created here.
+pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
+    let templates = ctx.lock().desired(run.id).map(|told| told.template.containers.clone()).unwrap_or_default();
+    for (container, template) in run.containers.iter().zip(&templates) {
+        let own = anonymous::mounts(&ctx.lock(), run.id, template);
+        if anonymous::create(ctx, run.id, container, &own)? {
+            report(ctx);
+        }
+        volumes_from::refresh(ctx, run.id, template)?;
+        for mount in template.mounts.iter().filter(|mount| !mount.source.starts_with('/')) {
+            let copies = !mount.no_copy && mount.subpath.is_none();
+            let fill =
+                |new: &Path| if copies { ctx.drivers.builder.copy_out(&container.layers, &mount.target, new) } else { Ok(()) };
+            prepare_volume(ctx, &mount.source, fill).map_err(|error| {
+                ctx.storage.wake();
+                DriverError::retryable(store::volume_error(ctx, &mount.source)(error).message)
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// The mounts that a container has besides those in its template: its anonymous volumes, and copies of others'.
+pub fn implied_mounts(ctx: &AgentContext, state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
+    let own = anonymous::mounts(state, id, container).into_iter().map(|mount| run_spec::mount_run(&mount, &ctx.volumes));
+    own.chain(volumes_from::mounts(ctx, id, container)).collect()
+}
+
+/// The names of all volumes that a pod mounts.
+pub fn mounted_by(state: &State, id: InstanceId, template: &PodTemplate) -> BTreeSet<String> {
+    let own = template.containers.iter().flat_map(|container| anonymous::mounts(state, id, container));
+    own.map(|mount| mount.source).chain(template.volumes().map(str::to_owned)).collect()
+}
+
+/// Removes a stopped pod, such as `db/2`. An error leaves the pod in place, so its data is never removed before it is saved.
+pub fn remove_pod(ctx: &AgentContext, runtime: &dyn Runtime, id: InstanceId, name: &str) -> Result<(), DriverError> {
+    runtime.last_run(id).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
+    volumes_from::remove(ctx, id)?;
+    runtime.remove(id)
+}
+
+/// Makes the data of a shared volume appear at its path, unless its share or pool is down. Returns whether the volume is shared.
+pub fn attach_shared(ctx: &AgentContext, name: &str) -> api::Result<bool> {
+    let state = ctx.lock();
+    let found =
+        state.assignment.iter().flat_map(|assignment| &assignment.shared).find(|(_, source)| source.volumes.contains(name));
+    let Some((source, told)) = found else { return Ok(false) };
+    let storage = api::volume::Storage { driver: told.source.driver(), source: Some(source.clone()), ..Default::default() };
+    if let Some(why) = state.gate.unavailable_reason(source) {
+        return Err(api::Error::not_placed(format!("volume {name} {why}")));
+    }
+    drop(state);
+    VolumeStore::new(ctx, name, storage)
+        .and_then(|disk| disk.driver.attach(&disk.location))
+        .map(|()| true)
+        .map_err(store::volume_error(ctx, name))
+}
+
+fn prepare_volume(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> io::Result<()> {
+    let (told, site) = (ctx.lock().volume(name).cloned(), store::default_location(ctx, name));
+    match told {
+        Some(told) if told.role == Role::Shared => {
+            VolumeStore::new(ctx, name, told.storage).and_then(|disk| disk.driver.attach(&disk.location))
+        }
+        _ if told.is_some() || site.store_dir().join(store::STORAGE_NOTE).exists() && site.path().symlink_metadata().is_ok() => {
+            lifecycle::prepare_mount(ctx, name, |new| fill(new).map_err(io::Error::other))
+        }
+        _ if site.path().exists() => Ok(()),
+        _ => create_volume(&site.path(), fill).map_err(io::Error::other),
+    }
+}
+
+/// Directories of the server that a pod mounts, each with its container, and that are made when they are missing.
+pub fn creatable_bind_mounts(template: &PodTemplate) -> Vec<(Name, Mount)> {
+    let mounts = template.containers.iter().flat_map(|container| container.mounts.iter().map(|mount| (&container.name, mount)));
+    let asked = mounts.filter(|(_, mount)| mount.create && mount.source.starts_with('/'));
+    asked.map(|(container, mount)| (container.clone(), mount.clone())).collect()
+}
+
+/// Makes those that are missing. Where the container has a file, the server had one as well: a directory would only be in its way.
+pub fn create_bind_sources(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn Inspect) -> Result<(), DriverError> {
+    for (container, mount) in all.iter().filter(|(_, mount)| !Path::new(&mount.source).exists()) {
+        let own = inspect.writable_layer(run.id, Some(container)).ok().flatten().map(|upper| upper.path);
+        let image = run.containers.iter().filter(|one| one.name == *container).flat_map(|one| one.layers.iter().rev());
+        if is_file(own.iter().chain(image), &mount.target) {
+            continue;
+        }
+        let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(&mount.source);
+        made.map_err(|error| DriverError::fatal(format!("{} cannot be made on this server: {error}", mount.source)))?;
+    }
+    Ok(())
+}
+
+/// Whether the uppermost of these layers that has something at a place has a file there.
+fn is_file<'a>(mut layers: impl Iterator<Item = &'a PathBuf>, path: &str) -> bool {
+    let look = |layer: &PathBuf| {
+        base::rooted_dir::Root::open(layer).ok()?.open_in(&base::rooted_dir::relative(path), OFlag::O_PATH).ok()
+    };
+    layers.find_map(look).is_some_and(|there| File::from(there).metadata().is_ok_and(|there| there.is_file()))
+}
+
+/// Removes what was cut off in the middle.
+pub fn remove_incomplete(volumes: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(volumes) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(INCOMPLETE_PREFIX) {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// A volume gets its name when it is complete, and on the disk for good: what is missing in it is never put there later. Of two who
+/// make it at once, one does.
+fn create_volume(volume: &Path, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> Result<(), DriverError> {
+    let new = incomplete_path(volume);
+    let made = (|| {
+        fs::DirBuilder::new().recursive(true).mode(0o755).create(&new).map_err(retryable)?;
+        fill(&new)?;
+        if fs::read_dir(&new).map_err(retryable)?.next().is_some() {
+            let whole = File::open(&new).map_err(retryable)?;
+            nix::unistd::syncfs(whole).map_err(retryable)?;
+        }
+        match renameat2(AT_FDCWD, &new, AT_FDCWD, volume, RenameFlags::RENAME_NOREPLACE) {
+            Ok(()) => Ok(true),
+            Err(Errno::EEXIST) => Ok(false),
+            Err(error) => Err(retryable(error)),
+        }
+    })();
+    if !matches!(made, Ok(true)) {
+        fs::remove_dir_all(&new).map_err(retryable)?;
+    }
+    made.map(drop)
+}
+
+fn incomplete_path(volume: &Path) -> PathBuf {
+    let mut name = OsString::from(INCOMPLETE_PREFIX);
+    name.push(base::env::seed().to_string());
+    volume.with_file_name(name)
+}
+
+fn retryable(error: impl Into<io::Error>) -> DriverError {
+    DriverError::retryable(error.into().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    fn names(folder: &Path) -> Vec<OsString> {
+        let mut names: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn a_volume_appears_only_when_complete_and_is_created_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let volumes = folder.path().join("volumes");
+        let volume = volumes.join("data");
+        let fill = |text: &'static str| {
+            move |new: &Path| {
+                fs::set_permissions(new, fs::Permissions::from_mode(0o710)).unwrap();
+                fs::write(new.join("file"), text).map_err(retryable)
+            }
+        };
+        create_volume(&volume, |new| {
+            assert!(!volume.exists(), "it is filled first");
+            fill("early")(new).unwrap();
+            Err(DriverError::retryable("no space left"))
+        })
+        .unwrap_err();
+        assert!(names(&volumes).is_empty(), "nothing half done");
+        create_volume(&volume, |new| {
+            // Somebody else is quicker.
+            create_volume(&volume, fill("first")).unwrap();
+            fill("second")(new)
+        })
+        .unwrap();
+        assert_eq!(names(&volumes), ["data"]);
+        assert_eq!(fs::read_to_string(volume.join("file")).unwrap(), "first");
+        assert_eq!(fs::metadata(&volume).unwrap().permissions().mode() & 0o7777, 0o710);
+    }
+
+    #[test]
+    fn incomplete_volumes_are_removed_and_complete_ones_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        remove_incomplete(&folder.path().join("none")).unwrap();
+        fs::create_dir_all(incomplete_path(&folder.path().join("data")).join("half")).unwrap();
+        fs::create_dir(folder.path().join("data")).unwrap();
+        remove_incomplete(folder.path()).unwrap();
+        assert_eq!(names(folder.path()), ["data"]);
+    }
+}

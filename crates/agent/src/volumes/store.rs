@@ -1,0 +1,272 @@
+//! The files of one volume on this server.
+//!
+//! ```text
+//! volumes/<name>                    the data, or a link to it
+//! volumes/.store/<name>/            the notes below, and the driver's own files
+//!   trees/snapshots/<snapshot>/     data and info
+//!   trees/work/                     a snapshot that is not complete yet, or is being deleted
+//!   trees/outgoing-<server>         the consistent state that is being sent there
+//!   trees/incoming, trees/copy      what arrives, and the last complete state of it
+//!   trees/arrived/<snapshot>/       snapshots that a move has brought
+//! ```
+
+use crate::engine::context::AgentContext;
+use api::{
+    Error, Span, Timestamp,
+    volume::{Storage, VolumeSnapshot, request::timestamped_name},
+};
+use driver::volume::{VolumeLocation, Volumes};
+use serde::{Serialize, de::DeserializeOwned};
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// A note: how the volume is stored. Without it, it is a plain directory.
+pub const STORAGE_NOTE: &str = "storage";
+/// A note: the last epoch in which this server was the holder.
+pub const HELD_EPOCH_NOTE: &str = "held";
+/// A note: the tree that is a complete copy. Nothing writes to that tree.
+pub const COMPLETE_COPY_NOTE: &str = "complete";
+/// A note: no container has mounted the present data.
+pub const UNUSED_NOTE: &str = "unused";
+
+pub const SNAPSHOTS: &str = "snapshots";
+pub const ARRIVED: &str = "arrived";
+pub const INCOMING: &str = "incoming";
+pub const COPY: &str = "copy";
+pub const OUTGOING: &str = "outgoing-";
+const WORK: &str = "work";
+const DATA: &str = "data";
+const INFO: &str = "info";
+
+/// Data that a move or a restore has replaced is kept so long.
+pub const REPLACED_RETENTION: Span = Span::seconds(86_400);
+
+/// A volume and its driver.
+pub struct VolumeStore {
+    pub location: VolumeLocation,
+    pub driver: Arc<dyn Volumes>,
+}
+
+/// A volume as a first mount makes it.
+pub fn default_location(ctx: &AgentContext, name: &str) -> VolumeLocation {
+    VolumeLocation { volumes: ctx.volumes.clone(), name: name.to_owned(), storage: Storage::default() }
+}
+
+/// Says which volume an error is about.
+pub fn volume_error(ctx: &AgentContext, name: &str) -> impl Fn(io::Error) -> Error + use<> {
+    let place = format!("volume {name} on {}", ctx.server);
+    move |error| {
+        error.downcast::<Error>().unwrap_or_else(|error| Error::failed(api::error::sanitise_message(format!("{place}: {error}"))))
+    }
+}
+
+/// Names of volumes and snapshots become paths.
+pub fn validate_name(name: &str) -> io::Result<()> {
+    let wrong = || io::Error::other(Error::usage(format!("{name:?} is not a name: use 1 to 200 letters, digits and ._-")));
+    api::spec::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
+}
+
+pub fn now() -> Timestamp {
+    Timestamp(base::env::now_millis())
+}
+
+impl VolumeStore {
+    /// Touches no file.
+    pub fn new(ctx: &AgentContext, name: &str, storage: Storage) -> io::Result<Self> {
+        validate_name(name)?;
+        let driver = ctx.drivers.volumes.iter().find(|driver| driver.driver() == storage.driver).cloned();
+        let driver = driver.ok_or_else(|| io::Error::other(format!("this server has no driver {}", storage.driver.as_str())))?;
+        Ok(Self { location: VolumeLocation { storage, ..default_location(ctx, name) }, driver })
+    }
+
+    /// As its note says. It may not exist.
+    pub fn find(ctx: &AgentContext, name: &str) -> io::Result<Self> {
+        validate_name(name)?;
+        Self::new(ctx, name, read(&default_location(ctx, name).store_dir().join(STORAGE_NOTE))?.unwrap_or_default())
+    }
+
+    /// The same, with its trees mounted.
+    pub fn open(ctx: &AgentContext, name: &str) -> io::Result<Self> {
+        let disk = Self::find(ctx, name)?;
+        disk.driver.attach(&disk.location)?;
+        Ok(disk)
+    }
+
+    /// Makes or grows the room for its trees.
+    pub fn provision(&self) -> io::Result<()> {
+        match self.note::<Storage>(STORAGE_NOTE)? {
+            Some(noted) if noted == self.location.storage => self.driver.attach(&self.location),
+            Some(noted) if noted.driver != self.location.storage.driver => {
+                Err(io::Error::other(format!("{} holds another volume of this name", self.location.store_dir().display())))
+            }
+            _ => self.driver.create(&self.location).and_then(|()| self.set_note(STORAGE_NOTE, &self.location.storage)),
+        }
+    }
+
+    /// The data, which must exist.
+    pub fn live(&self) -> io::Result<PathBuf> {
+        let live = self.location.live();
+        if live.try_exists()? { Ok(live) } else { Err(io::Error::other(format!("its data is missing from {}", live.display()))) }
+    }
+
+    /// Gives the data the volume's name, if the driver keeps it elsewhere. The link dangles while the pool is not mounted.
+    pub fn link(&self) -> io::Result<()> {
+        let (live, path) = (self.live()?, self.location.path());
+        if live == path || path.is_symlink() {
+            return Ok(());
+        }
+        std::os::unix::fs::symlink(live.strip_prefix(&self.location.volumes).unwrap_or(&live), &path)?;
+        flush_parent(&path)
+    }
+
+    pub fn tree(&self, name: &str) -> PathBuf {
+        self.location.trees().join(name)
+    }
+
+    pub fn note<T: DeserializeOwned>(&self, note: &str) -> io::Result<Option<T>> {
+        read(&self.location.store_dir().join(note))
+    }
+
+    pub fn set_note(&self, note: &str, value: &impl Serialize) -> io::Result<()> {
+        write(&self.location.store_dir().join(note), value)
+    }
+
+    pub fn clear_note(&self, note: &str) -> io::Result<()> {
+        let path = self.location.store_dir().join(note);
+        if path.try_exists()? { fs::remove_file(&path).and_then(|()| flush_parent(&path)) } else { Ok(()) }
+    }
+
+    /// The complete copy, if there is one.
+    pub fn complete_copy(&self) -> io::Result<Option<PathBuf>> {
+        Ok(self.note::<String>(COMPLETE_COPY_NOTE)?.map(|tree| self.tree(&tree)).filter(|tree| tree.exists()))
+    }
+
+    /// Copies a tree that nobody writes to.
+    pub fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut copier = self.driver.copier(from, to)?;
+        copier.capture().and_then(|()| copier.flush())
+    }
+
+    /// The snapshots in [`SNAPSHOTS`] or [`ARRIVED`], oldest first.
+    pub fn list(&self, directory: &str) -> Vec<VolumeSnapshot> {
+        let places = super::names(&self.tree(directory)).into_iter().map(|name| self.tree(directory).join(name));
+        let mut all: Vec<VolumeSnapshot> =
+            places.filter(|at| at.join(DATA).exists()).filter_map(|at| read(&at.join(INFO)).ok()?).collect();
+        all.sort_by_key(|snapshot| snapshot.taken);
+        all
+    }
+
+    /// The tree of a snapshot, which must exist.
+    pub fn snapshot(&self, name: &str) -> io::Result<PathBuf> {
+        validate_name(name)?;
+        let missing = || io::Error::other(Error::not_found(format!("volume {} has no snapshot {name}", self.location.name)));
+        Some(self.tree(SNAPSHOTS).join(name).join(DATA)).filter(|tree| tree.exists()).ok_or_else(missing)
+    }
+
+    /// Describes a snapshot of this moment, under a free name.
+    pub fn new_snapshot_info(&self, prefix: &str, retention: Option<Span>) -> VolumeSnapshot {
+        let (taken, mut number) = (now(), 1);
+        let mut name = timestamped_name(prefix, taken);
+        while self.tree(SNAPSHOTS).join(&name).exists() {
+            number += 1;
+            name = format!("{}-{number}", timestamped_name(prefix, taken));
+        }
+        VolumeSnapshot { name, taken, expires: retention.map(|kept| taken.after(kept)), scheduled: false }
+    }
+
+    /// Turns the data into a snapshot. It never passes through the scratch space, which is cleared after a crash.
+    pub fn move_to_snapshot(&self, info: &VolumeSnapshot) -> io::Result<()> {
+        let place = self.tree(SNAPSHOTS).join(&info.name);
+        fs::create_dir_all(&place)?;
+        write(&place.join(INFO), info)?;
+        if self.location.live() != self.location.path() && self.location.path().is_symlink() {
+            fs::remove_file(self.location.path())?;
+        }
+        rename(&self.location.live(), &place.join(DATA))
+    }
+
+    /// Deletes a snapshot. It is unlisted first, so a part of it is never taken for the whole.
+    pub fn delete_snapshot(&self, directory: &str, name: &str) -> io::Result<()> {
+        self.clear_scratch()?;
+        let place = self.tree(directory).join(name);
+        match rename(&place, &self.tree(WORK)) {
+            // A full btrfs has no room for a rename, but deletes a subvolume in one step.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && self.location.storage.size.is_some() => {
+                self.driver.remove_tree(&place.join(DATA)).map(|()| drop(fs::remove_dir_all(place)))
+            }
+            renamed => renamed.and_then(|()| self.clear_scratch()),
+        }
+    }
+
+    pub fn clear_scratch(&self) -> io::Result<()> {
+        let work = self.tree(WORK);
+        if work.try_exists()? {
+            self.driver.remove_tree(&work.join(DATA)).and_then(|()| fs::remove_dir_all(work))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Empty scratch space. The caller has claimed the volume.
+    pub fn scratch(&self) -> io::Result<Scratch<'_>> {
+        self.provision()?;
+        self.clear_scratch()?;
+        fs::create_dir(self.tree(WORK))?;
+        Ok(Scratch { disk: self, data: self.tree(WORK).join(DATA) })
+    }
+}
+
+/// The place for a tree that is being made. What is left there is removed when this is dropped.
+pub struct Scratch<'a> {
+    pub disk: &'a VolumeStore,
+    pub data: PathBuf,
+}
+
+impl Scratch<'_> {
+    /// Keeps the tree as a snapshot.
+    pub fn save_as_snapshot(&self, directory: &str, info: &VolumeSnapshot) -> io::Result<()> {
+        validate_name(&info.name)?;
+        write(&self.disk.tree(WORK).join(INFO), info)?;
+        fs::create_dir_all(self.disk.tree(directory))?;
+        rename(&self.disk.tree(WORK), &self.disk.tree(directory).join(&info.name))
+    }
+}
+
+impl Drop for Scratch<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = self.disk.clear_scratch() {
+            tracing::warn!(%error, volume = self.disk.location.name, "scratch files are left");
+        }
+    }
+}
+
+/// Renames durably, and replaces nothing.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+    renameat2(AT_FDCWD, from, AT_FDCWD, to, RenameFlags::RENAME_NOREPLACE)?;
+    flush_parent(to)
+}
+
+pub fn flush_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        bytes => Ok(Some(serde_json::from_slice(&bytes?)?)),
+    }
+}
+
+fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let mut file = File::create(&new)?;
+    file.write_all(&serde_json::to_vec(value)?)?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    flush_parent(path)
+}

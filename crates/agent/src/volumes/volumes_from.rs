@@ -1,0 +1,96 @@
+//! Read-only copies of other containers' anonymous volumes, for `--volumes-from`.
+//!
+//! A lone container keeps those in its writable layer. The kernel does not define what happens when a second container writes
+//! to that layer, so the second one gets a copy at each start. The copy is removed with it.
+
+use crate::{engine::context::AgentContext, files::archive, images::pull::pull};
+use api::{
+    InstanceId, Name,
+    spec::{ContainerTemplate, CopiedVolume},
+};
+use driver::{DriverError, runtime::MountRun};
+use std::{
+    fs, io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+/// Below the agent's state directory.
+const COPIES_DIR: &str = "volume-copies";
+
+fn directory(ctx: &AgentContext, id: InstanceId) -> PathBuf {
+    ctx.state_dir.join(COPIES_DIR).join(id.to_string())
+}
+
+/// The mounts of a container's copies.
+pub(super) fn mounts(ctx: &AgentContext, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
+    let mount = |(number, copy): (usize, &CopiedVolume)| MountRun {
+        subpath: None,
+        source: directory(ctx, id).join(format!("{}.{number}", container.name)),
+        target: copy.path.clone(),
+        read_only: true,
+    };
+    container.copied_volumes.iter().enumerate().map(mount).collect()
+}
+
+/// Makes a container's copies anew.
+pub(super) fn refresh(ctx: &AgentContext, id: InstanceId, container: &ContainerTemplate) -> Result<(), DriverError> {
+    for (copy, MountRun { source, .. }) in container.copied_volumes.iter().zip(mounts(ctx, id, container)) {
+        let failed = |why: String| DriverError::fatal(format!("cannot copy {} of {}: {why}", copy.path, copy.from));
+        let (theirs, main) = find(ctx, &copy.from).ok_or_else(|| failed("that container is not on this server".to_owned()))?;
+        remove_directory(&source)
+            .and_then(|()| fs::DirBuilder::new().recursive(true).mode(0o700).create(directory(ctx, id)))
+            .and_then(|()| fs::DirBuilder::new().mode(0o755).create(&source))
+            .map_err(|error| failed(error.to_string()))?;
+        let copied = match ctx.runtime_of(theirs) {
+            Some(_) => copy_from_pod(ctx, PodContainer { id: theirs, name: &main.name }, &copy.path, &source),
+            None => copy_from_image(ctx, &main, &copy.path, &source),
+        };
+        copied.map_err(|error| DriverError { retryable: error.retryable, ..failed(error.message) })?;
+    }
+    Ok(())
+}
+
+/// The id and the first container of the newest pod with this name.
+fn find(ctx: &AgentContext, name: &str) -> Option<(InstanceId, ContainerTemplate)> {
+    let state = ctx.lock();
+    let (id, _) = state.assignment.as_ref()?.pods.iter().rev().find(|(_, pod)| pod.display == name)?;
+    Some((*id, state.desired(*id)?.template.containers.first()?.clone()))
+}
+
+/// One container of a pod on this server.
+#[derive(Clone, Copy)]
+pub(super) struct PodContainer<'a> {
+    pub id: InstanceId,
+    pub name: &'a Name,
+}
+
+/// Copies a directory of a container that runs or has run. A path that is no directory there leaves `into` empty.
+pub(super) fn copy_from_pod(ctx: &AgentContext, container: PodContainer<'_>, path: &str, into: &Path) -> Result<(), DriverError> {
+    let (inspect, PodContainer { id, name }) = (&ctx.drivers.inspect, container);
+    let (root, first) = (inspect.root_directory(id, Some(name))?, inspect.root_host_id(id, Some(name))?);
+    let copied = archive::Root::open(&root).and_then(|root| archive::copy_directory(&root.with_root_id(first), path, into));
+    copied.map(drop).map_err(|error| DriverError::retryable(error.message))
+}
+
+/// Copies a directory of a container that has never run.
+fn copy_from_image(ctx: &AgentContext, container: &ContainerTemplate, path: &str, into: &Path) -> Result<(), DriverError> {
+    let source = ctx.lock().assignment.as_ref().map(|assignment| (ctx.sources)(assignment));
+    let source = source.ok_or_else(|| DriverError::retryable("this server has no assignment yet"))?;
+    let _content = ctx.content.blocking_read();
+    let images = pull(ctx, container.image.digest.as_slice(), source.as_ref())?;
+    images.iter().try_for_each(|image| ctx.drivers.builder.copy_out(&image.layers, path, into))
+}
+
+/// Removes the copies of a pod.
+pub(super) fn remove(ctx: &AgentContext, id: InstanceId) -> Result<(), DriverError> {
+    remove_directory(&directory(ctx, id))
+        .map_err(|error| DriverError::retryable(format!("cannot remove copied volumes: {error}")))
+}
+
+fn remove_directory(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,11 @@
+//! Cluster-wide state and records: servers, store keys, access, the key ring, events, installed apps and transfers.
+
+pub mod access;
+pub mod app;
+pub mod event;
+pub mod install;
+pub mod keyring;
+pub mod server;
+pub mod state;
+pub mod store_key;
+pub mod transfer;

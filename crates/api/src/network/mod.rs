@@ -1,0 +1,11 @@
+//! Networking types: a server's dataplane and segments, IPv6 addressing, the WireGuard mesh, and connectivity diagnostics.
+
+pub(crate) mod bgp;
+pub mod connectivity;
+pub mod dataplane;
+pub mod ipv6;
+pub mod mesh;
+pub(crate) mod network_type;
+pub mod request_chain;
+pub mod segment;
+pub mod wireguard;

@@ -1,0 +1,5 @@
+//! Basic values that users type: names, quantities with units, and text files in any encoding.
+
+pub mod name;
+pub mod quantity;
+pub mod text;

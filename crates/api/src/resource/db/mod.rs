@@ -1,0 +1,214 @@
+//! Databases: an instance of MariaDB or PostgreSQL, with its users and perhaps a replica.
+
+pub(crate) mod client;
+pub mod settings;
+mod tls;
+mod upgrade;
+
+pub use settings::{Limits, Settings};
+pub use tls::{DbTls, TlsMode};
+pub use upgrade::{Previous, Upgrade, UpgradeAction, UpgradePhase, Upgrades};
+
+use super::{Resource, Secret};
+use crate::{
+    Name, Timestamp,
+    spec::{ImageRef, PublishedPort},
+};
+use ipnet::Ipv4Net;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Where the volume is in the container.
+pub const DATA: &str = "/var/lib/database";
+/// Longest name of a user or database: MySQL's limit for users.
+const NAME_MAX: usize = 32;
+/// Users and databases of the engines themselves.
+const RESERVED: [&str; 10] =
+    ["root", "mysql", "sys", "information_schema", "performance_schema", "postgres", "template0", "template1", "public", "none"];
+/// Most users, and most allowed ranges, of an instance.
+const ENTRIES_MAX: usize = 256;
+
+/// An instance of a database engine. Its data is in a volume of its name on its server, which outlives it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Db {
+    /// The engine.
+    pub engine: Engine,
+    /// The server of the primary. It changes only to that of the replica, which promotes the replica.
+    pub server: Name,
+    /// The server of a read-only replica.
+    #[serde(default)]
+    pub replica: Option<Name>,
+    /// An image of the engine, based on Debian, Ubuntu or Alpine. A change starts an upgrade, and shows here when that is done.
+    pub image: ImageRef,
+    /// Addresses that clients may connect from. Default: the container subnets of its servers.
+    #[serde(default)]
+    pub allow: Vec<Ipv4Net>,
+    /// Further clients: `job:NAME`, `container:NAME`, `network:NAME`, `server:NAME` or `cluster`. With one, `allow` has no default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub clients: Vec<super::DbClient>,
+    /// Its databases. One that is left out keeps its data.
+    #[serde(default)]
+    pub databases: BTreeSet<String>,
+    /// Its users by name.
+    #[serde(default)]
+    pub users: BTreeMap<String, Account>,
+    /// What the password of replicas is derived from.
+    pub replication: Secret,
+    /// Ports of the primary's server that lead to it.
+    #[serde(default)]
+    pub publish: Vec<PublishedPort>,
+    /// The primary is shut down.
+    #[serde(default)]
+    pub stopped: bool,
+    /// Engine settings by their lower-case names. The engine checks them before they are used.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: Settings,
+    /// The memory and CPU limits of the primary, and of the replica.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: Limits,
+    /// TLS for its connections. Default: off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: DbTls,
+    /// The state of its upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrades: Upgrades,
+    /// Kept by the manager.
+    #[serde(default)]
+    pub history: History,
+}
+
+/// When the containers of an instance began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DbHistory")]
+pub struct History {
+    /// The primary is on its server since then.
+    pub primary: Timestamp,
+    /// The replica is on its server since then. Older data there is set aside.
+    pub replica: Timestamp,
+    /// Changes of the image.
+    pub upgrades: u32,
+    /// Restarts for settings that the engine cannot reload.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts: u32,
+    /// Restarts of the primary alone, between the phases of upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_restarts: u32,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Account {
+    /// Databases in which the user may do everything.
+    pub databases: BTreeSet<String>,
+    /// Left out in a change, it stays as it was.
+    pub password: Secret,
+    /// The password was generated, and can be shown once.
+    #[serde(default)]
+    pub unseen: bool,
+}
+
+/// A database engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "DbEngine")]
+pub enum Engine {
+    /// MariaDB.
+    Mysql,
+    /// PostgreSQL.
+    Postgresql,
+}
+
+impl Engine {
+    /// As people type it.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Mysql => "mysql",
+            Self::Postgresql => "postgresql",
+        }
+    }
+
+    /// The port it listens on.
+    pub const fn port(self) -> u16 {
+        match self {
+            Self::Mysql => 3306,
+            Self::Postgresql => 5432,
+        }
+    }
+}
+
+impl Db {
+    /// Its allowed ranges and clients, as users type them.
+    pub fn allowed(&self) -> Vec<String> {
+        self.allow.iter().map(ToString::to_string).chain(self.clients.iter().map(ToString::to_string)).collect()
+    }
+}
+
+/// Names go into SQL and file names, so they have only characters that mean nothing there.
+fn validate_name(what: &str, name: &str) -> Option<String> {
+    let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_-".contains(&b));
+    if !is_plain || name.len() > NAME_MAX || !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+        return Some(format!("{name:?} is not a name for a {what}: use up to {NAME_MAX} of a-z, 0-9, _ and -"));
+    }
+    let is_taken = RESERVED.contains(&name) || name.starts_with("pg_") || name.starts_with("roost_");
+    is_taken.then(|| format!("{name} is reserved for the engine or for Roost: choose another {what}"))
+}
+
+impl Resource for Db {
+    fn validate(&self) -> Vec<String> {
+        let users = self.users.keys().filter_map(|user| validate_name("user", user));
+        let mut out: Vec<String> =
+            users.chain(self.databases.iter().filter_map(|name| validate_name("database", name))).collect();
+        let unknown = self.users.values().flat_map(|account| account.databases.difference(&self.databases));
+        out.extend(unknown.map(|name| format!("a user has rights in {name:?}, which is not among the databases")));
+        out.extend((self.clients.len() > ENTRIES_MAX).then(|| format!("an instance has at most {ENTRIES_MAX} named clients")));
+        let uneven = self.allow.iter().filter(|range| range.trunc() != **range);
+        out.extend(uneven.map(|range| format!("{range} is an address and not a range: did you mean {}?", range.trunc())));
+        if self.users.len().max(self.allow.len()) > ENTRIES_MAX {
+            out.push(format!("an instance has at most {ENTRIES_MAX} users and {ENTRIES_MAX} allowed ranges"));
+        }
+        if self.replica.as_ref() == Some(&self.server) {
+            out.push(format!("the primary is on {}: put the replica on another server", self.server));
+        }
+        out.extend(settings::validate(self));
+        out.extend(self.tls.validate());
+        out
+    }
+
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        let users = self.users.iter_mut().map(|(user, account)| (format!("the password of {user}"), &mut account.password));
+        users.chain([("the replication password".to_owned(), &mut self.replication)]).chain(self.tls.secrets()).collect()
+    }
+
+    fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
+        Some(&mut self.publish)
+    }
+
+    fn images(&mut self) -> Vec<&mut ImageRef> {
+        vec![&mut self.image]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_with_sql_metacharacters_are_rejected() {
+        for name in ["wordpress", "my_app-2", "select"] {
+            assert_eq!(validate_name("user", name), None);
+        }
+        for name in
+            ["", "a'b", "a\"b", "a`b", "a;drop", "a b", "-a", "../a", "a%", "root", "pg_x", "roost_replica", &"a".repeat(33)]
+        {
+            assert!(validate_name("user", name).is_some(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Endpoints: where services are found, by DNS and as a Consul is asked.
+
+use super::Resource;
+use crate::{primitives::name::Name, spec::ImageRef};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
+
+/// The image that the manager makes of its own program. Containers of ours run what they need of it.
+pub const ROOST_IMAGE: &str = concat!("roost:", env!("CARGO_PKG_VERSION"));
+
+/// A container that answers DNS and Consul's HTTP API at an address that stays. All endpoints of a cluster know the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Endpoint {
+    /// The server it is on.
+    pub server: Name,
+    /// Its address, in the container subnet of that server.
+    pub address: Ipv4Addr,
+    /// A Consul that people have already, which it exchanges services with: one of its agents, as in `http://192.0.2.7:8500`. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consul: Option<String>,
+    /// How it authenticates with that agent.
+    #[serde(default, skip_serializing_if = "ConsulAccess::is_empty")]
+    pub access: ConsulAccess,
+    /// What it runs. The manager makes it when it is needed.
+    #[serde(default = "default_image")]
+    pub image: ImageRef,
+}
+
+/// The ACL token and the TLS settings for an agent of Consul.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ConsulAccess {
+    /// The secret that holds the ACL token.
+    pub token: Option<Name>,
+    /// For `https`: certificates of the authorities that are trusted, as PEM.
+    pub authority: Option<String>,
+    /// For `https`: the name in the agent's certificate. Default: the host of its URL.
+    pub server_name: Option<String>,
+    /// For `https`: the secret that holds a client certificate and its key, as PEM.
+    pub client: Option<Name>,
+}
+
+impl ConsulAccess {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    fn validate(&self, url: Option<&str>) -> Option<&'static str> {
+        let Some(url) = url else {
+            return (!self.is_empty()).then_some("a token and TLS are for an agent of Consul: add --engine consul and --agent");
+        };
+        if !url.starts_with("https://") {
+            let has_tls = self.authority.is_some() || self.server_name.is_some() || self.client.is_some();
+            return has_tls.then_some("settings of TLS have no effect with this agent: begin its URL with https://");
+        }
+        match &self.authority {
+            None => Some("the agent's certificate cannot be verified: give the certificate of its authority with --ca-file"),
+            Some(text) if text.contains("PRIVATE KEY") => {
+                Some("the authority's file has a private key: give only its certificate")
+            }
+            Some(text) if !text.contains("-----BEGIN CERTIFICATE-----") => {
+                Some("the authority's file has no certificate in PEM form")
+            }
+            Some(_) => None,
+        }
+    }
+}
+
+fn default_image() -> ImageRef {
+    ImageRef { name: ROOST_IMAGE.to_owned(), digest: None }
+}
+
+impl Endpoint {
+    /// One that is to be made.
+    pub fn new(server: Name, address: Ipv4Addr) -> Self {
+        Self { server, address, consul: None, access: ConsulAccess::default(), image: default_image() }
+    }
+}
+
+/// Host and port of an agent of Consul.
+pub fn consul_agent_address(url: &str) -> Option<&str> {
+    let at = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.trim_end_matches('/');
+    let (host, port) = at.rsplit_once(':')?;
+    (!host.is_empty() && !host.contains(['/', '@', ' ']) && port.parse::<u16>().is_ok_and(|port| port > 0)).then_some(at)
+}
+
+impl Resource for Endpoint {
+    fn validate(&self) -> Vec<String> {
+        let wrong = self.consul.iter().filter(|url| consul_agent_address(url).is_none());
+        let wrong = wrong.map(|url| format!("{url:?} is no agent of Consul: write it as http://192.0.2.7:8500"));
+        wrong.chain(self.access.validate(self.consul.as_deref()).map(str::to_owned)).collect()
+    }
+
+    fn images(&mut self) -> Vec<&mut ImageRef> {
+        vec![&mut self.image]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tls_needs_https_and_an_authority() {
+        let with = |text: &str| ConsulAccess { authority: Some(text.to_owned()), ..ConsulAccess::default() };
+        let (good, https) = (with("-----BEGIN CERTIFICATE-----"), Some("https://consul:8501"));
+        assert_eq!((good.validate(https), https.and_then(consul_agent_address)), (None, Some("consul:8501")));
+        assert!(good.validate(None).is_some() && good.validate(Some("http://consul:8500")).is_some());
+        for wrong in [ConsulAccess::default(), with("x"), with("-----BEGIN CERTIFICATE----- -----BEGIN EC PRIVATE KEY-----")] {
+            assert!(wrong.validate(https).is_some(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn an_agent_of_consul_is_a_host_and_a_port() {
+        assert_eq!(
+            (consul_agent_address("http://192.0.2.7:8500"), consul_agent_address("http://consul:8500/")),
+            (Some("192.0.2.7:8500"), Some("consul:8500"))
+        );
+        for wrong in
+            ["192.0.2.7:8500", "ftp://consul:8501", "http://consul", "http://consul:0", "http://consul:8500/ui", "http://a@b:1"]
+        {
+            assert_eq!(consul_agent_address(wrong), None, "{wrong}");
+        }
+    }
+}

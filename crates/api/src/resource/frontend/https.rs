@@ -1,0 +1,251 @@
+//! Certificates of sites and load balancers: brought along, or issued by a CA that speaks ACME (RFC 8555).
+
+use crate::{Name, Timestamp, resource::Secret, spec::validate};
+use base64::{
+    Engine as _, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig, general_purpose::STANDARD},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The directory of Let's Encrypt.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// A certificate with its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Tls {
+    /// The certificate and its intermediates, PEM, in any order. The text may contain the key, which the manager moves to `key`.
+    pub certificate: Arc<str>,
+    /// The key, PEM or DER. Left out in a change, it stays as it was.
+    #[serde(default)]
+    pub key: Secret,
+}
+
+/// How a certificate is ordered and renewed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Acme {
+    /// The contact of the account.
+    pub email: String,
+    /// The directory of the CA.
+    pub url: String,
+    /// The root that the directory's own HTTPS is verified with, PEM. Default: the roots of the manager's machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<Arc<str>>,
+    /// Prove the name by DNS-01 instead of HTTP-01.
+    #[serde(default)]
+    pub dns: bool,
+    /// A greater number repeats a failed order at once.
+    #[serde(default)]
+    pub attempt: u64,
+    /// The external account binding, for a CA that requires one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eab: Option<ExternalAccount>,
+}
+
+/// Credentials that bind a new ACME account to a customer's account at the CA (RFC 8555, 7.3.4).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExternalAccount {
+    /// The key identifier from the CA.
+    pub key_id: String,
+    /// The HMAC key as the text that the CA gave, which is itself Base64 or Base64url. Left out in a change, it stays as it was.
+    #[serde(default)]
+    pub hmac_key: Secret,
+}
+
+/// Longest key identifier and longest text of an HMAC key, in bytes. CAs use fewer than 200.
+const EAB_TEXT_MAX: usize = 1024;
+
+impl ExternalAccount {
+    /// Decodes the text of an HMAC key. CAs use both Base64 alphabets, with and without padding; white space is ignored.
+    ///
+    /// The error does not quote the text.
+    pub fn decode_key(text: &str) -> crate::Result<Vec<u8>> {
+        const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
+            .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+            .with_decode_allow_trailing_bits(true);
+        let text = text.split_whitespace().collect::<String>().replace('+', "-").replace('/', "_");
+        let problem = match GeneralPurpose::new(&alphabet::URL_SAFE, CONFIG).decode(&text) {
+            _ if text.len() > EAB_TEXT_MAX => format!("has more than {EAB_TEXT_MAX} characters"),
+            Ok(key) if key.is_empty() => "is empty".to_owned(),
+            Ok(key) => return Ok(key),
+            Err(_) => "is not in Base64: give only the key, as the CA shows it".to_owned(),
+        };
+        Err(crate::Error::usage(format!("the HMAC key of the external account {problem}")))
+    }
+
+    fn validate(&self) -> Option<String> {
+        let id = &self.key_id;
+        if id.is_empty() || id.len() > EAB_TEXT_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Some(format!(
+                "the key identifier of an external account has 1 to {EAB_TEXT_MAX} ASCII characters and no spaces"
+            ));
+        }
+        match STANDARD.decode(self.hmac_key.value.as_ref()?) {
+            Ok(text) => Self::decode_key(&String::from_utf8_lossy(&text)).err().map(|error| error.message),
+            Err(_) => Some("the value of the secret hmac_key is the key's text, encoded in Base64 once more".to_owned()),
+        }
+    }
+}
+
+/// A host name, and where its certificate comes from.
+#[derive(Clone, Copy)]
+pub struct Frontend<'a> {
+    /// None: a load balancer that answers for any name.
+    pub host: Option<&'a str>,
+    /// A certificate that was brought along. With `acme` it is served until the CA has issued one.
+    pub tls: Option<&'a Tls>,
+    /// The CA that issues one.
+    pub acme: Option<&'a Acme>,
+}
+
+impl Frontend<'_> {
+    /// Everything that is wrong with it, a sentence each.
+    pub fn validate(&self) -> Vec<String> {
+        let bare = self.host.map(|host| host.strip_prefix("*.").unwrap_or(host).to_owned());
+        let mut out = validate::hosts(bare.as_slice(), "");
+        if self.host.is_some_and(|host| host.len() > HOST_MAX) && out.is_empty() {
+            out.push(format!("the host name of a site has at most {HOST_MAX} characters"));
+        }
+        out.extend(self.acme.and_then(|acme| acme.validate(self.host)));
+        out
+    }
+
+    /// Whether it answers for this host name.
+    pub fn matches_host(&self, host: &str) -> bool {
+        self.host.is_some_and(|own| own == host || own.strip_prefix('*').is_some_and(|rest| host.ends_with(rest)))
+    }
+}
+
+/// A host name is a part of file names, and has to fit a hash bucket of Nginx.
+const HOST_MAX: usize = 200;
+
+impl Acme {
+    /// The key identifier of the external account.
+    pub fn key_id(&self) -> Option<&str> {
+        self.eab.as_ref().map(|eab| eab.key_id.as_str())
+    }
+
+    /// The HMAC key, for [`super::Noun::secrets`]. Its label has the key identifier, so another identifier needs a key of its own.
+    pub(crate) fn secret(&mut self, owner: &str) -> Option<(String, &mut Secret)> {
+        self.eab.as_mut().map(|eab| (format!("the HMAC key of external account {} for {owner}", eab.key_id), &mut eab.hmac_key))
+    }
+
+    fn validate(&self, host: Option<&str>) -> Option<String> {
+        let Self { email, url, .. } = self;
+        let is_address = email.split_once('@').is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'));
+        match host {
+            _ if !is_address => Some(format!("{email:?} is not an e-mail address: the CA needs one for the account")),
+            _ if !url.starts_with("https://") => Some(format!("{url:?} is not an ACME directory: it begins with https://")),
+            None => Some("a certificate needs a host name: give the load balancer a URL".to_owned()),
+            Some(host) if host.starts_with('*') && !self.dns => Some(format!("a CA issues {host} only by DNS: add --acme-dns")),
+            Some(_) => self.eab.as_ref().and_then(ExternalAccount::validate),
+        }
+    }
+}
+
+/// What the manager has ordered for one host name. Every site and load balancer of that name shares it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issued {
+    /// Thumbprint of the account's key: all that a web server needs to answer any HTTP-01 challenge (RFC 8555, 8.1).
+    pub thumbprint: Option<String>,
+    /// The latest certificate.
+    pub tls: Option<Tls>,
+    /// When that certificate expires.
+    pub expires: Option<Timestamp>,
+    /// The directory that was asked last.
+    pub url: String,
+    /// The [`Acme::attempt`] of the last order.
+    pub attempt: u64,
+    /// When the next order is due.
+    pub due: Timestamp,
+    /// Orders that failed in a row.
+    pub failures: u32,
+    /// Why the last order failed.
+    pub error: Option<String>,
+    /// The [`Acme::key_id`] of the last order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
+    /// When the manager received the certificate. Older releases did not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub received: Option<Timestamp>,
+    /// The renewal window in which `due` was chosen. None: the CA has suggested none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<RenewalWindow>,
+    /// Certificates in a row that were replaced on their first day.
+    #[serde(default)]
+    pub early_renewals: u32,
+}
+
+/// The period in which a CA wants a certificate to be renewed (RFC 9773).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewalWindow {
+    /// The earliest time.
+    pub start: Timestamp,
+    /// The latest time, which is after `start`.
+    pub end: Timestamp,
+}
+
+/// A certificate as people see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CertificateView {
+    /// The host name; `*` for a load balancer without one.
+    pub host: String,
+    /// The web server or load balancer that serves it.
+    pub served_by: Name,
+    /// When it expires. None: no certificate has been issued yet.
+    pub expires: Option<Timestamp>,
+    /// When it is ordered next. None: it was brought along, or an order is under way.
+    pub renews: Option<Timestamp>,
+    /// Why the last order failed.
+    pub error: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resource::{Lb, Resource as _};
+
+    fn acme(key_id: &str, key: Option<&str>) -> Acme {
+        let hmac_key = Secret { value: key.map(|key| STANDARD.encode(key)), sealed: None };
+        let eab = Some(ExternalAccount { key_id: key_id.to_owned(), hmac_key });
+        Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 0, eab }
+    }
+
+    #[test]
+    fn an_hmac_key_is_read_in_both_alphabets_with_or_without_padding() {
+        for text in ["-_-_-w", "-_-_-w==", "+/+/+w==\r\n", " +/+/\n+w\n"] {
+            assert_eq!(ExternalAccount::decode_key(text).unwrap(), [0xfb, 0xff, 0xbf, 0xfb], "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_bad_binding_is_refused_without_quoting_its_key() {
+        let long = "hunter22".repeat(200);
+        for (key_id, key, says) in [
+            ("kid", "key: hunter2", "not in Base64"),
+            ("kid", "\n", "is empty"),
+            ("kid", long.as_str(), "more than 1024"),
+            ("", "hunter22", "key identifier"),
+            ("a b", "hunter22", "key identifier"),
+        ] {
+            let complaint = acme(key_id, Some(key)).validate(Some("a.example")).unwrap();
+            assert!(complaint.contains(says) && !complaint.contains("hunter2"), "{complaint}");
+        }
+        assert_eq!(acme("kid", Some("hunter22")).validate(Some("a.example")), None);
+    }
+
+    #[test]
+    fn the_hmac_key_is_sealed_hidden_and_kept_only_for_its_key_identifier() {
+        let lb = |key_id, key| Lb { acme: Some(acme(key_id, key)), ..Lb::default() };
+        let key = |lb: Lb| lb.acme.unwrap().eab.unwrap().hmac_key;
+        let stored = lb("one", Some("hunter22")).sealed(&|_| "sealed".to_owned());
+        assert_eq!(key(stored.clone()), Secret { value: None, sealed: Some("sealed".into()) });
+        assert_eq!(key(stored.redacted()), Secret::default());
+        assert_eq!(stored.redacted().inherit_secrets(&stored), stored);
+        assert_eq!(key(lb("two", None).inherit_secrets(&stored)), Secret::default());
+    }
+}

@@ -1,0 +1,104 @@
+//! The servers of web servers and load balancers, each of which runs one instance of the program.
+
+use crate::{
+    Name,
+    resource::{RecordView, Resource, ResourceContainer, Spec, Vip, Webserver},
+};
+
+/// Most servers of a web server. The manager renders and probes an instance for each.
+const SERVERS_MAX: usize = 64;
+
+impl Webserver {
+    /// Its servers, beginning with `server`.
+    pub fn all_servers(&self) -> &[Name] {
+        if self.servers.is_empty() { std::slice::from_ref(&self.server) } else { &self.servers }
+    }
+
+    /// Replaces its servers and those of its floating IP. An empty list changes nothing.
+    pub fn set_servers(&mut self, servers: &[Name]) {
+        let Some(first) = servers.first() else { return };
+        self.server = first.clone();
+        self.servers = if servers.len() > 1 { servers.to_vec() } else { Vec::new() };
+        self.vip.iter_mut().for_each(|vip| vip.servers = servers.to_vec());
+    }
+
+    /// Everything that is wrong with its servers and its floating IP.
+    pub(crate) fn validate_servers(&self) -> Vec<String> {
+        let servers = self.all_servers();
+        if servers.len() > SERVERS_MAX {
+            return vec![format!("a web server has at most {SERVERS_MAX} servers, not {}", servers.len())];
+        }
+        let repeated = servers.iter().enumerate().find(|(at, server)| servers[..*at].contains(server));
+        let mut out: Vec<String> = repeated.iter().map(|(_, server)| format!("server {server} is named twice")).collect();
+        if servers.first() != Some(&self.server) {
+            out.push(format!("the list of servers must begin with {}, which the field server names", self.server));
+        }
+        if self.vip.as_ref().is_some_and(|vip| vip.servers != servers) {
+            out.push("its floating IP must be on its own servers".to_owned());
+        }
+        out.extend(self.vip.iter().flat_map(Vip::validate));
+        out
+    }
+}
+
+impl Spec {
+    /// The servers that each run a container of Nginx or HAProxy. Other kinds have none, and neither has a balancer that may move.
+    pub fn instance_servers(&self) -> &[Name] {
+        match self {
+            Self::Webserver(webserver) => webserver.all_servers(),
+            Self::Lb(lb) if lb.image.is_some() => &lb.servers,
+            _ => &[],
+        }
+    }
+}
+
+impl ResourceContainer {
+    /// Whether there is nothing to wait for: it serves, or its server is lost.
+    pub fn is_ready_or_lost(&self) -> bool {
+        self.serves || self.state == crate::view::InstanceState::Unknown
+    }
+}
+
+impl RecordView {
+    /// Its containers, except those of keepalived.
+    pub fn instances(&self) -> impl Iterator<Item = &ResourceContainer> {
+        let is_keepalived = |runs: &ResourceContainer| {
+            runs.server.as_ref().is_some_and(|server| runs.name.as_str() == format!("{}-vrrp-{server}", self.record.name))
+        };
+        self.runs.iter().filter(move |runs| !is_keepalived(runs))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn webserver(fields: &str) -> Webserver {
+        serde_json::from_str(&format!(r#"{{"server": "s1", "image": {{"name": "nginx"}}{fields}}}"#)).unwrap()
+    }
+
+    #[test]
+    fn one_server_is_stored_in_the_released_form() {
+        let mut spec = webserver(r#", "servers": ["s1", "s2"]"#);
+        spec.set_servers(&["s2".parse().unwrap()]);
+        let json = serde_json::to_value(&spec).unwrap();
+        assert!(json["server"] == "s2" && json.get("servers").is_none() && json.get("vip").is_none(), "{json}");
+    }
+
+    #[test]
+    fn servers_that_contradict_each_other_are_refused() {
+        let vip = |servers| {
+            format!(r#", "vip": {{"servers": {servers}, "address": "10.1.1.1", "password": {{}}, "image": {{"name": "k"}}}}"#)
+        };
+        for (fields, says) in [
+            (r#", "servers": ["s1", "s2"]"#.to_owned(), ""),
+            (r#", "servers": ["s2", "s1"]"#.to_owned(), "must begin with s1"),
+            (r#", "servers": ["s1", "s2", "s1"]"#.to_owned(), "s1 is named twice"),
+            (vip(r#"["s1", "s2"]"#), "on its own servers"),
+            (vip(r#"["s1"]"#), "2 to 8"),
+        ] {
+            let said = webserver(&fields).validate();
+            assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{fields}: {said:?}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Networks that people make beside the cluster's own: who is in one reaches the others in it, and nobody else does.
+
+mod lan;
+
+pub use crate::network::{
+    bgp::{Bgp, DEFAULT_AS, Router},
+    network_type::NetworkType,
+};
+pub use lan::Lan;
+
+use super::Resource;
+use crate::{
+    network::ipv6::{MIN_IPV6_MTU, Prefix},
+    primitives::name::Name,
+};
+use ipnet::Ipv4Net;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+/// The network that every container is in unless something else is said. It has no record: it comes with the cluster.
+pub const DEFAULT: &str = "default";
+/// Prefixes of a subnet that all its servers have.
+const SHARED_PREFIX_LENS: RangeInclusive<u8> = 12..=29;
+/// Containers have addresses in its beginning, of this prefix at least: each server lists every address that a container can have there, so
+/// there are 4,093 at most.
+const MIN_ALLOCATION_PREFIX_LEN: u8 = 20;
+/// Prefixes of a subnet that is cut into slices.
+const SLICED_PREFIX_LENS: RangeInclusive<u8> = 12..=26;
+/// Every IPv4 host passes packets of 576 bytes (RFC 791), and no device here has longer ones than 65,535.
+const MTU_RANGE: RangeInclusive<u32> = 576..=65_535;
+
+/// A network that containers are in beside the cluster's own, or instead of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Network {
+    /// How its servers are connected.
+    #[serde(rename = "type", default)]
+    pub kind: NetworkType,
+    /// Addresses of its containers; the next free ones when absent. They never change.
+    #[serde(default)]
+    pub subnet: Option<Ipv4Net>,
+    /// Its containers have IPv6 addresses too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// Its IPv6 subnet; with `ipv6`, a free unique local one when absent. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnet6: Option<Prefix>,
+    /// Servers that it is on. Default: all.
+    #[serde(default)]
+    pub servers: Vec<Name>,
+    /// Longest packet in bytes; found out when absent.
+    #[serde(default)]
+    pub mtu: Option<u32>,
+    /// For the type `bgp`: who is told of its routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bgp: Option<Bgp>,
+    /// For the type `bridge`: the physical LAN that its containers are on. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lan: Option<Lan>,
+    /// Its number in the cluster, which the manager chooses: names its links, and its packets between servers.
+    #[serde(default)]
+    pub number: u32,
+}
+
+impl NetworkType {
+    const fn allowed_prefix_lens(self) -> RangeInclusive<u8> {
+        if self.is_sliced() { SLICED_PREFIX_LENS } else { SHARED_PREFIX_LENS }
+    }
+}
+
+impl Network {
+    /// Whether IPv6 is asked for.
+    pub const fn has_ipv6(&self) -> bool {
+        self.ipv6 || self.subnet6.is_some()
+    }
+
+    /// Whether it is on a server.
+    pub fn is_on(&self, server: &Name) -> bool {
+        self.servers.is_empty() || self.servers.contains(server)
+    }
+
+    /// Addresses of its containers on the server with this number: all, or a slice. None: the subnet has no slice for it.
+    ///
+    /// Half of the bits that a subnet leaves free count the slices, the other half the containers in one.
+    pub fn server_subnet(&self, server: u16) -> Option<Ipv4Net> {
+        let subnet = self.subnet?;
+        if self.lan.is_some() {
+            return Some(subnet);
+        }
+        if !self.kind.is_sliced() {
+            return Ipv4Net::new(subnet.network(), subnet.prefix_len().max(MIN_ALLOCATION_PREFIX_LEN)).ok();
+        }
+        let prefix = subnet.prefix_len() + (32 - subnet.prefix_len()) / 2;
+        subnet.subnets(prefix).ok()?.nth(usize::from(server))
+    }
+}
+
+/// What stands against giving these addresses to containers: RFC 6890 reserves some of them. A server that routed them would cut itself off.
+pub fn reserved_range_error(subnet: Ipv4Net) -> Option<String> {
+    let mut all = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"].into_iter().filter_map(|text| text.parse().ok());
+    let found = all.find(|range: &Ipv4Net| range.contains(&subnet) || subnet.contains(range))?;
+    Some(format!("{subnet} overlaps the reserved range {found}: use a private one, as in 172.20.0.0/16"))
+}
+
+impl Resource for Network {
+    fn validate(&self) -> Vec<String> {
+        let mut out = Vec::new();
+        if let Some(subnet) = self.subnet {
+            let prefixes = self.kind.allowed_prefix_lens();
+            if subnet.trunc() != subnet {
+                out.push(format!("{subnet} is an address and no subnet: did you mean {}?", subnet.trunc()));
+            } else if let Some(complaint) = reserved_range_error(subnet) {
+                out.push(complaint);
+            } else if !prefixes.contains(&subnet.prefix_len()) {
+                let (from, to) = (prefixes.start(), prefixes.end());
+                out.push(format!("{subnet} does not suit a {} network: use a prefix of {from} to {to}", self.kind));
+            }
+        }
+        if let Some(mtu) = self.mtu.filter(|mtu| !MTU_RANGE.contains(mtu)) {
+            out.push(format!("packets of {mtu} bytes cannot be: use {} to {}", MTU_RANGE.start(), MTU_RANGE.end()));
+        }
+        out.extend(self.subnet6.and_then(Prefix::validate));
+        if let Some(mtu) = self.mtu.filter(|mtu| self.has_ipv6() && *mtu < MIN_IPV6_MTU) {
+            out.push(format!("an MTU of {mtu} is too small for IPv6: use {MIN_IPV6_MTU} or more"));
+        }
+        match &self.lan {
+            Some(_) if self.kind != NetworkType::Bridge => {
+                out.push(format!("a {} network cannot be on an interface: use the type bridge", self.kind))
+            }
+            Some(_) if self.has_ipv6() => out.push("a network on an interface has IPv4 only: leave out IPv6".to_owned()),
+            lan => out.extend(lan.iter().flat_map(|lan| lan.validate(self.subnet))),
+        }
+        match &self.bgp {
+            Some(_) if self.kind != NetworkType::Bgp => {
+                out.push(format!("a {} network tells no routes: use the type bgp for an AS, routers or reflectors", self.kind));
+            }
+            bgp => out.extend(bgp.iter().flat_map(Bgp::complaints)),
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn network(text: &str) -> Network {
+        serde_json::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn invalid_networks_are_rejected() {
+        for (text, wrong) in [
+            ("{}", 0),
+            (r#"{"subnet": "10.9.0.0/24", "mtu": 1400}"#, 0),
+            (r#"{"type": "routed", "subnet": "10.9.0.0/16"}"#, 0),
+            (r#"{"subnet": "10.9.0.1/24"}"#, 1),
+            (r#"{"subnet": "172.28.0.0/16"}"#, 0),
+            (r#"{"subnet": "127.0.0.0/24"}"#, 1),
+            (r#"{"subnet": "224.0.0.0/24"}"#, 1),
+            (r#"{"subnet": "0.0.0.0/24"}"#, 1),
+            (r#"{"subnet": "10.0.0.0/8"}"#, 1),
+            (r#"{"type": "routed", "subnet": "10.9.0.0/28"}"#, 1),
+            (r#"{"type": "wireguard", "subnet": "10.9.0.0/16"}"#, 0),
+            (r#"{"subnet": "10.9.0.0/30", "mtu": 10}"#, 2),
+            (r#"{"type": "bgp", "bgp": {"routers": [{"address": "10.0.0.1", "as": 65001}]}}"#, 0),
+            (r#"{"type": "bgp", "bgp": {"as": 0}}"#, 1),
+            (r#"{"type": "routed", "bgp": {}}"#, 1),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1.20", "gateway": "10.9.0.254"}}"#, 0),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "gateway": "10.9.0.255"}}"#, 1),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "ip_range": "10.9.0.0/23"}}"#, 1),
+            (r#"{"type": "bridge", "lan": {"interface": "roost0"}}"#, 2),
+            (r#"{"subnet": "10.9.0.0/24", "lan": {"interface": "eth1"}}"#, 1),
+        ] {
+            assert_eq!(network(text).validate().len(), wrong, "{text}: {:?}", network(text).validate());
+        }
+    }
+
+    #[test]
+    fn slices_of_a_routed_network_do_not_overlap() {
+        let routed = network(r#"{"type": "routed", "subnet": "10.9.0.0/20"}"#);
+        let parts: Vec<Ipv4Net> = (1..).map_while(|number| routed.server_subnet(number)).collect();
+        assert_eq!((parts.len(), parts[0].to_string()), (63, "10.9.0.64/26".to_owned()));
+        assert_eq!(parts.iter().map(Ipv4Net::network).collect::<BTreeSet<_>>().len(), parts.len());
+        let flat = network(r#"{"subnet": "10.9.0.0/24"}"#);
+        assert_eq!((flat.server_subnet(1), flat.server_subnet(900)), (flat.subnet, flat.subnet));
+        let large = network(r#"{"subnet": "172.28.0.0/16"}"#);
+        assert_eq!(large.server_subnet(1), "172.28.0.0/20".parse().ok(), "as docker's notes have it");
+    }
+}

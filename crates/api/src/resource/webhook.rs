@@ -1,0 +1,114 @@
+//! Webhooks: URLs that events are sent to, after the Standard Webhooks convention.
+
+use super::{Resource, Seal, Secret};
+use crate::{
+    cluster::event::{self, Event},
+    primitives::{name::Name, quantity::Timestamp},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Stands for the parts of a URL that are not shown.
+const HIDDEN: &str = "/***";
+/// Longest URL, in bytes.
+const URL_MAX: usize = 2_048;
+
+/// A URL that the manager sends each event to, as a signed POST.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Webhook {
+    /// The URL. It often contains a token, so answers show only its host, as in `https://example.org/***`. Sending that back keeps the URL.
+    pub url: String,
+    /// The whole URL, encrypted by the manager. Requests leave it out.
+    #[serde(default)]
+    pub target: Secret,
+    /// The signing key of 24 to 64 bytes. Its value is what follows `whsec_`.
+    #[serde(default)]
+    pub secret: Secret,
+    /// Which events: those of a kind (`job`), or of one thing (`job=web`). Empty: all.
+    #[serde(default)]
+    pub events: Vec<String>,
+}
+
+impl Webhook {
+    /// Whether it is sent this event. The name of a job also means its instances.
+    pub fn matches_event(&self, event: &Event) -> bool {
+        let is_named = |name: &str| event.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.as_str() && name.is_none_or(is_named))
+    }
+
+    fn filters(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.events.iter().map(|text| text.split_once('=').map_or((text.as_str(), None), |(kind, name)| (kind, Some(name))))
+    }
+
+    /// The URL without user, password, path and query.
+    fn redacted_url(&self) -> Option<String> {
+        let (scheme, rest) = self.url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
+        let host = rest.split(['/', '\\', '?', '#']).next()?.rsplit('@').next()?;
+        (!host.is_empty() && self.url.len() <= URL_MAX).then(|| format!("{scheme}://{host}{HIDDEN}"))
+    }
+}
+
+impl Resource for Webhook {
+    fn validate(&self) -> Vec<String> {
+        let kinds: Vec<_> = event::ObjectKind::all().map(event::ObjectKind::as_str).collect();
+        let unknown =
+            self.events.iter().zip(self.filters()).filter(|(_, (kind, name))| !kinds.contains(kind) || *name == Some(""));
+        let mut all: Vec<_> = unknown
+            .map(|(text, _)| format!("{text:?} selects no events: use KIND or KIND=NAME, with {}", kinds.join(", ")))
+            .collect();
+        if self.redacted_url().is_none() {
+            all.push(format!("the URL needs http:// or https:// and a host, and has at most {URL_MAX} bytes"));
+        }
+        if self.target != Secret::default() || self.secret.sealed.is_some() {
+            all.push("the manager encrypts a webhook: give its url and the value of its secret".to_owned());
+        }
+        all
+    }
+
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        // The key has the host in it, so a redacted URL keeps the whole one only while the host is the same.
+        vec![(format!("the rest of the URL {}", self.url), &mut self.target), ("the signing secret".to_owned(), &mut self.secret)]
+    }
+
+    fn sealed(mut self, seal: Seal<'_>) -> Self {
+        if let Some(redacted) = self.redacted_url().filter(|redacted| *redacted != self.url) {
+            self.target.value = Some(std::mem::replace(&mut self.url, redacted));
+        }
+        Self { target: self.target.sealed(seal), secret: self.secret.sealed(seal), ..self }
+    }
+}
+
+/// How deliveries to a webhook have gone since the manager started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Deliveries {
+    /// Events that it accepted.
+    pub delivered: u64,
+    /// Attempts that failed.
+    pub failed: u64,
+    /// Events that were given up.
+    pub dropped: u64,
+    /// When the last attempt was.
+    pub attempted: Option<Timestamp>,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+    /// It answered 410 Gone, and is sent nothing until it is changed.
+    pub disabled: bool,
+}
+
+/// A webhook and its deliveries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WebhookStatus {
+    /// Its name.
+    pub name: Name,
+    /// Its deliveries.
+    #[serde(flatten)]
+    pub deliveries: Deliveries,
+}
+
+/// What became of a test message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WebhookTest {
+    /// Why the receiver did not accept it.
+    pub error: Option<String>,
+}

@@ -1,0 +1,279 @@
+//! Web servers: many sites at one address, each led to where it is served.
+
+use super::{
+    Acme, Backend, Resource, Secret, Tls,
+    frontend::{
+        backend::{is_path, is_plain},
+        https::Frontend,
+        proxy::{HttpOptions, ProxyContext},
+    },
+};
+use crate::{
+    Bytes, Error, Name, Result,
+    spec::{ImageRef, PublishedPort},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, str::FromStr};
+
+/// What a redirect begins with, in the place of a backend.
+pub const REDIRECT: &str = "redirect:";
+/// Most sites of one.
+const SITES_MAX: usize = 5_000;
+
+/// An Nginx that leads each site to where it is served. Sites come and go while it runs, and no request fails by it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Webserver {
+    /// The server it is on, or the first of several.
+    pub server: Name,
+    /// All of its servers if it has several, beginning with `server`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<Name>,
+    /// A floating IP in front of its servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vip: Option<super::Vip>,
+    /// An image of Nginx. The manager fills in its digest.
+    pub image: ImageRef,
+    /// Ports of its server that lead to its own: 80 for HTTP, 443 for HTTPS.
+    #[serde(default)]
+    pub publish: Vec<PublishedPort>,
+    /// Its sites by host name.
+    #[serde(default)]
+    pub sites: BTreeMap<String, Site>,
+    /// Senders whose `X-Forwarded-For` and `X-Forwarded-Proto` every site believes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trusted_proxies: Vec<ipnet::IpNet>,
+    /// Write no log line for each request.
+    #[serde(default)]
+    pub quiet: bool,
+}
+
+/// A site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Site {
+    /// Where it is served: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` and a URL or a
+    /// path. A backend may begin with `https://`, `grpc://` or `grpcs://`, and end with a path that replaces the site's. Empty: only `paths`
+    /// are served.
+    pub backend: String,
+    /// Paths that are served elsewhere, with all below them: `/api`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub paths: BTreeMap<String, String>,
+    /// For HTTPS. Requests by HTTP are redirected there.
+    pub tls: Option<Tls>,
+    /// For HTTPS with a certificate that a CA issues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme: Option<Acme>,
+    /// Largest body of a request. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_body: Option<Bytes>,
+    /// Requests a second from one client address; further ones get status 429. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<std::num::NonZeroU16>,
+    /// Users for basic authentication, as an htpasswd file. Default: no authentication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<Secret>,
+    /// Headers, timeouts and trusted proxies of the whole host name, and TLS to its own backend.
+    #[serde(skip_serializing_if = "HttpOptions::is_empty")]
+    pub http: HttpOptions,
+    /// Options of single `paths`. Their headers and timeouts apply on top of those of the host name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub path_http: BTreeMap<String, HttpOptions>,
+}
+
+/// What answers the requests for a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// A backend.
+    Backend(Backend),
+    /// A permanent redirect to a URL, or to a path of the same host. A URL without a path keeps the path of the request.
+    Redirect(String),
+}
+
+impl FromStr for Destination {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let Some(url) = text.strip_prefix(REDIRECT) else { return text.parse().map(Self::Backend) };
+        let relative = Some(url).filter(|url| url.starts_with('/') && !url.starts_with("//"));
+        match url.strip_prefix("https://").or(url.strip_prefix("http://")).or(relative) {
+            Some(rest) if is_plain(rest, ":?=&%+#,@") => Ok(Self::Redirect(url.to_owned())),
+            _ => Err(Error::usage(format!("{url:?} is not a URL to redirect to: write it as https://example.org or /path"))),
+        }
+    }
+}
+
+/// The path of a redirect target, without its query and fragment.
+pub fn target_path(target: &str) -> &str {
+    target.split(['?', '#']).next().unwrap_or(target)
+}
+
+impl Resource for Webserver {
+    fn validate(&self) -> Vec<String> {
+        let mut out = self.validate_servers();
+        out.extend(super::frontend::proxy::validate_trusted_proxies(&self.trusted_proxies));
+        if self.sites.len() > SITES_MAX {
+            out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
+        }
+        for (host, site) in &self.sites {
+            out.extend(site.front(host).validate());
+            out.extend(site.validate().map(|why| format!("{host}: {why}")));
+            out.extend(site.validate_http(host));
+        }
+        out
+    }
+
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        let all = self.sites.iter_mut().flat_map(|(host, site)| {
+            let key = site.tls.as_mut().map(|tls| (format!("the key of {host}"), &mut tls.key));
+            let eab = site.acme.as_mut().and_then(|acme| acme.secret(host));
+            key.into_iter().chain(eab).chain(site.users.as_mut().map(|users| (format!("the user file of {host}"), users)))
+        });
+        all.chain(self.vip.iter_mut().flat_map(super::Vip::secrets)).collect()
+    }
+
+    fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
+        Some(&mut self.publish)
+    }
+
+    fn images(&mut self) -> Vec<&mut ImageRef> {
+        std::iter::once(&mut self.image).chain(self.vip.iter_mut().flat_map(super::Vip::images)).collect()
+    }
+}
+
+impl Site {
+    /// Its host name with its certificate.
+    pub fn front<'a>(&'a self, host: &'a str) -> Frontend<'a> {
+        Frontend { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
+    }
+
+    /// Each path with its destination as it was typed. The path of the whole site is empty.
+    pub fn routes(&self) -> impl Iterator<Item = (&str, &str)> {
+        let whole = (!self.backend.is_empty() || self.paths.is_empty()).then_some(("", self.backend.as_str()));
+        whole.into_iter().chain(self.paths.iter().map(|(path, to)| (path.as_str(), to.as_str())))
+    }
+
+    /// The same, parsed.
+    pub fn destinations(&self) -> impl Iterator<Item = (&str, Destination)> {
+        self.routes().filter_map(|(path, to)| Some((path, to.parse().ok()?)))
+    }
+
+    /// The options in force for a path. The path of the whole site is empty.
+    pub fn options(&self, path: &str) -> HttpOptions {
+        match self.path_http.get(path) {
+            _ if path.is_empty() => self.http.clone(),
+            Some(own) => own.inheriting(&self.http),
+            None => HttpOptions::default().inheriting(&self.http),
+        }
+    }
+
+    /// Complaints about options, and about destinations that cannot work.
+    fn validate_http(&self, host: &str) -> Vec<String> {
+        let mut schemes = BTreeMap::new();
+        let mut out = Vec::new();
+        for (path, to) in self.destinations() {
+            let why = match to {
+                Destination::Backend(backend) => {
+                    schemes.insert(path, backend.scheme);
+                    (backend.scheme.is_grpc() && self.tls.is_none() && self.acme.is_none()).then_some(
+                        "gRPC needs HTTP/2, which a web server speaks only over HTTPS: add --acme EMAIL, -c and -k, or -s",
+                    )
+                }
+                Destination::Redirect(target) => (target_path(&target) == if path.is_empty() { "/" } else { path })
+                    .then_some("it would redirect to itself: choose another path"),
+            };
+            out.extend(why.map(|why| format!("{host}{path}: {why}")));
+        }
+        let complaints = |path: &str| {
+            let usage =
+                ProxyContext { host: Some(host), scheme: Some(schemes.get(path).copied().unwrap_or_default()), nginx: true };
+            self.options(path).validate(usage)
+        };
+        let of_host = complaints("");
+        for (path, own) in &self.path_http {
+            let mut all: Vec<String> = complaints(path).into_iter().filter(|why| !of_host.contains(why)).collect();
+            all.extend((!self.paths.contains_key(path)).then(|| "it has options, but no backend".to_owned()));
+            all.extend(
+                (!own.trusted_proxies.is_empty()).then(|| format!("trusted proxies hold for all of {host}: leave out the path")),
+            );
+            out.extend(all.iter().map(|why| format!("{host}{path}: {why}")));
+        }
+        out.extend(of_host.iter().map(|why| format!("{host}: {why}")));
+        out
+    }
+
+    fn validate(&self) -> impl Iterator<Item = String> {
+        let paths = self.paths.keys().filter(|path| !is_path(path));
+        let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
+        paths.chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn webserver(host: &str, backend: &str) -> Webserver {
+        let site = Site { backend: backend.to_owned(), ..Site::default() };
+        Webserver {
+            server: Name::parse("server", "s1").unwrap(),
+            servers: Vec::new(),
+            vip: None,
+            image: ImageRef { name: "nginx".to_owned(), digest: None },
+            publish: Vec::new(),
+            quiet: false,
+            trusted_proxies: Vec::new(),
+            sites: [(host.to_owned(), site)].into(),
+        }
+    }
+
+    #[test]
+    fn sites_have_a_host_name_and_a_backend_with_a_port() {
+        for backend in ["10.0.5.20:9000", "wordpress.app:80", "minio.consul:9000", "web:1", "http://web:80"] {
+            assert_eq!(webserver("myminio.org", backend).validate(), Vec::<String>::new(), "{backend}");
+        }
+        for backend in ["", "web", "web:", "web:0", "web:99999", "10.0.5:80", "a b:80", "x;:80", "ftp://web:80", "web:+8", ":80"]
+        {
+            assert_eq!(webserver("myminio.org", backend).validate().len(), 1, "{backend}");
+        }
+        assert_eq!(webserver("myminio", "web:80").validate().len(), 1);
+    }
+
+    #[test]
+    fn destinations_and_options_that_cannot_work_are_refused() {
+        for (site, says) in [
+            (r#"{"backend": "redirect:/app#top", "paths": {"/app": "redirect:/app/"}}"#, ""),
+            (r#"{"backend": "redirect://evil.example"}"#, "is not a URL"),
+            (r#"{"backend": "redirect:/?a"}"#, "to itself"),
+            (r#"{"paths": {"/a": "redirect:/a"}}"#, "a.example/a: it would redirect to itself"),
+            (r#"{"backend": "grpc://api:1"}"#, "only over HTTPS"),
+            (r#"{"backend": "a:1", "path_http": {"/b": {"idle_timeout": 1000}}}"#, "no backend"),
+            (r#"{"paths": {"/b": "a:1"}, "path_http": {"/b": {"trusted_proxies": ["10.0.0.0/8"]}}}"#, "all of a.example"),
+            (r#"{"paths": {"/b": "https://a:1"}, "http": {"backend_name": "a"}}"#, "need a backend with https://"),
+            (r#"{"paths": {"/b": "https://a:1"}, "path_http": {"/b": {"backend_name": "a"}}}"#, ""),
+        ] {
+            let said =
+                serde_json::from_str::<Site>(site).map(|site| [site.validate().collect(), site.validate_http("a.example")]);
+            let said = said.unwrap().concat();
+            assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{site}: {said:?}");
+        }
+    }
+
+    #[test]
+    fn an_omitted_key_is_inherited() {
+        let with = |value: Option<&str>| {
+            let key = Secret { value: value.map(str::to_owned), sealed: None };
+            let mut webserver = webserver("a.example", "web:80");
+            webserver.sites.get_mut("a.example").unwrap().tls = Some(Tls { certificate: "".into(), key });
+            webserver
+        };
+        let key = |webserver: &Webserver| webserver.sites["a.example"].tls.as_ref().unwrap().key.sealed.clone();
+        let seal = |value: &[u8]| format!("sealed {}", value.len());
+        let stored = with(Some("abc")).sealed(&seal);
+        assert_eq!(key(&stored).as_deref(), Some("sealed 3"));
+        let changed = stored.redacted().sealed(&seal).inherit_secrets(&stored);
+        assert_eq!(key(&changed), key(&stored));
+        assert_eq!(key(&with(Some("abcd")).sealed(&seal).inherit_secrets(&stored)).as_deref(), Some("sealed 4"));
+    }
+}

@@ -1,0 +1,80 @@
+//! How much a container may read from and write to the disks of its server.
+
+use crate::spec::is_default;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Its share of the server's disks. What is absent is not limited.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Disks")]
+pub struct DiskIoLimits {
+    /// Its weight on every disk when others want it too: 10 to 1000. Default: that of all others.
+    #[serde(skip_serializing_if = "is_default")]
+    pub weight: Option<u16>,
+    /// What holds of one disk, by its path on the server: `/dev/sda`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub each: BTreeMap<String, DeviceIoLimits>,
+}
+
+/// Its share of one disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Disk")]
+pub struct DeviceIoLimits {
+    /// Its weight there: 10 to 1000.
+    #[serde(skip_serializing_if = "is_default")]
+    pub weight: Option<u16>,
+    /// Most bytes read in a second.
+    #[serde(skip_serializing_if = "is_default")]
+    pub read_bytes: Option<u64>,
+    /// Most bytes written in a second.
+    #[serde(skip_serializing_if = "is_default")]
+    pub write_bytes: Option<u64>,
+    /// Most reads in a second.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reads: Option<u64>,
+    /// Most writes in a second.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes: Option<u64>,
+}
+
+/// Most disks that one container names.
+const DISKS_MAX: usize = 256;
+
+impl DiskIoLimits {
+    /// What is wrong with it, a sentence each.
+    pub fn validate(&self) -> Vec<String> {
+        let weights = self.weight.iter().chain(self.each.values().filter_map(|disk| disk.weight.as_ref()));
+        let weights = weights.filter(|weight| !(10..=1000).contains(*weight));
+        let weights = weights.map(|weight| format!("{weight} is no weight on a disk: use 10 to 1000"));
+        let paths = self.each.keys().filter(|path| !path.starts_with('/') || path.contains(['\n', '\0']));
+        let paths = paths.map(|path| format!("{path:?} is not a disk: write its path, as in /dev/sda"));
+        let rates = |disk: &DeviceIoLimits| [disk.read_bytes, disk.write_bytes, disk.reads, disk.writes];
+        let still = self.each.iter().filter(|(_, disk)| rates(disk).contains(&Some(0)));
+        let still = still.map(|(path, _)| format!("0 a second of {path} would never end: leave it out for no limit"));
+        let many = (self.each.len() > DISKS_MAX).then(|| format!("{} disks are too many: at most {DISKS_MAX}", self.each.len()));
+        weights.chain(paths).chain(still).chain(many).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_disk_limits_are_rejected() {
+        let errors = |text: &str| serde_json::from_str::<DiskIoLimits>(text).unwrap().validate();
+        assert!(errors(r#"{"weight": 10, "each": {"/dev/sda": {"weight": 1000, "read_bytes": 1}}}"#).is_empty());
+        for bad in [
+            r#"{"weight": 9}"#,
+            r#"{"each": {"/dev/sda": {"weight": 1001}}}"#,
+            r#"{"each": {"sda": {"reads": 1}}}"#,
+            r#"{"each": {"/dev/sda": {"writes": 0}}}"#,
+        ] {
+            assert_eq!(errors(bad).len(), 1, "{bad}: {:?}", errors(bad));
+        }
+        assert_eq!(serde_json::to_string(&DiskIoLimits::default()).unwrap(), "{}");
+    }
+}

@@ -1,0 +1,8 @@
+//! The settings of one container: resource limits, privileges, kernel tuning, projected files and logging.
+
+pub mod disk_io;
+pub mod logging;
+pub mod privileges;
+pub mod projected_files;
+pub mod resource_limits;
+pub mod tuning;

@@ -1,0 +1,360 @@
+//! Validation of specs: all complaints at once, each a sentence that says what would be right.
+
+mod start_order;
+
+use crate::{
+    error::{Error, Result},
+    primitives::name::Name,
+    spec::{
+        ContainerKind, ContainerTemplate, HealthCheck, HostNamespaces, HostSharing, JobSpec, NetworkMode, PodTemplate, Probe,
+        Restart, limits, validate_files,
+    },
+};
+use std::collections::BTreeSet;
+
+/// Smallest memory limit a Linux process tree starts under.
+const MEMORY_MIN: u64 = 4 * 1024 * 1024;
+/// Below this a container's first lines of log would stop it.
+const DISK_MIN: u64 = 1024 * 1024;
+
+/// Longest name of a gRPC service that is asked about.
+const SERVICE_MAX: usize = 255;
+
+/// Longest host name (RFC 1035, section 2.3.4).
+const HOST_MAX: usize = 253;
+
+/// Complaints about a pod template; empty when it is fine.
+pub fn pod(template: &PodTemplate) -> Vec<String> {
+    let mut out = Vec::new();
+    if template.containers.is_empty() || template.containers.len() > limits::CONTAINERS_PER_POD {
+        out.push(format!("a pod has 1 to {} containers, not {}", limits::CONTAINERS_PER_POD, template.containers.len()));
+    }
+    if template.containers.first().is_some_and(|first| first.init_container) {
+        out.push("the first container of a pod gives it its logs and its exit code: put init containers behind it".to_owned());
+    }
+    let mut names = BTreeSet::new();
+    for container in &template.containers {
+        if !names.insert(&container.name) {
+            out.push(format!("two containers of the pod are named {}", container.name));
+        }
+        out.extend(validate_container(container));
+        let host = HostSharing { network: template.network == NetworkMode::Host, ipc: template.shared.ipc };
+        out.extend(container.tuning.validate(host));
+    }
+    out.extend(crate::spec::validate_ports(&template.publish));
+    out.extend(template.naming.validate());
+    out.extend(start_order::validate(template));
+    out.extend(validate_namespaces(template));
+    out
+}
+
+/// What a pod asks for that its network, or what it shares with its server, leaves no room for.
+fn validate_namespaces(template: &PodTemplate) -> Vec<String> {
+    let (network, shared, containers) = (template.network, template.shared, &template.containers);
+    let (alone, host) = (network == NetworkMode::None, network == NetworkMode::Host);
+    let publishes = !template.publish.is_empty();
+    let asks_port = |check: &HealthCheck| !matches!(check.probe, Probe::Command(_) | Probe::Off);
+    let probed = containers.iter().any(|c| c.health.iter().chain(c.probes.all().map(|(_, check)| check)).any(asks_port));
+    let mapped = containers.iter().any(|container| container.user_namespace);
+    let sized = containers.iter().any(|container| container.tuning.shm.is_some());
+    let all = [
+        (alone && publishes, "a container without a network publishes no ports: leave out --publish or --network none"),
+        (
+            host && publishes,
+            "a container in its server's network publishes no ports, for its ports are the server's: leave out --publish",
+        ),
+        (
+            alone && !template.naming.aliases.is_empty(),
+            "a container without a network is reached by no name: leave out its aliases",
+        ),
+        (alone && probed, "a container without a network is not reached at any port: check it with a command"),
+        (
+            shared.uts && template.naming.hostname.is_some(),
+            "a container whose host name is its server's has none of its own: leave out --hostname or --uts host",
+        ),
+        (shared.ipc && sized, "/dev/shm is the server's with --ipc host, and so is its size: leave out --shm-size"),
+        (
+            mapped && (host || shared.pid || shared.ipc),
+            "root that is an unprivileged user outside cannot share the server's namespaces: leave out --userns, or --network, --pid and --ipc host",
+        ),
+    ];
+    all.into_iter().filter(|(wrong, _)| *wrong).map(|(_, why)| why.to_owned()).collect()
+}
+
+fn validate_container(container: &ContainerTemplate) -> Vec<String> {
+    let mut out = Vec::new();
+    let name = &container.name;
+    if let Some(memory) = container.limits.memory
+        && memory.0 < MEMORY_MIN
+    {
+        out.push(format!("memory {memory} of container {name} is too small: at least 4M"));
+    }
+    if let Some(disk) = container.limits.disk
+        && disk.0 < DISK_MIN
+    {
+        out.push(format!("container {name} may have {disk} on disk, which is too small: at least 1M"));
+    }
+    if container.limits.pids == Some(0) {
+        out.push(format!("container {name} may have 0 processes: at least 1"));
+    }
+    out.extend(container.rights.validate().into_iter().map(|why| format!("container {name}: {why}")));
+    if container.user_namespace && container.rights.privileged {
+        out.push(format!(
+            "root of container {name} cannot be both an unprivileged user and privileged: leave out one of the two"
+        ));
+    }
+    out.extend(container.limits.validate().into_iter().map(|why| format!("limits of container {name}: {why}")));
+    out.extend(container.logging.validate());
+    if container.env.len() > limits::ENV_ENTRIES {
+        out.push(format!("container {name} has {} environment entries: at most {}", container.env.len(), limits::ENV_ENTRIES));
+    }
+    for (key, value) in &container.env {
+        if key.is_empty() || key.contains(['=', '\0']) || value.contains('\0') || value.len() > limits::ENV_VALUE {
+            out.push(format!("environment entry {key:?} of container {name} is malformed or too long"));
+        }
+    }
+    out.extend(validate_mounts(container));
+    let given = validate_files(&container.files, &container.on_change);
+    out.extend(given.into_iter().map(|why| format!("files of container {name}: {why}")));
+    out.extend(
+        duplicate_mount_target(container).map(|target| format!("{target} of container {name} is mounted twice: leave one out")),
+    );
+    if let Some(dir) = &container.workdir
+        && !dir.starts_with('/')
+    {
+        out.push(format!("working directory {dir:?} of container {name} must be an absolute path"));
+    }
+    if container.restarts_max.is_some() && container.restart != Restart::OnFailure {
+        out.push(format!(
+            "how often container {name} is started again counts with --restart on-failure only: leave out the number"
+        ));
+    }
+    for (kind, check) in container.health.iter().map(|check| ("health check", check)).chain(container.probes.all()) {
+        out.extend(validate_check(check).map(|why| format!("{kind} of container {name}: {why}")));
+    }
+    out
+}
+
+/// What a whole system cannot be told, in one sentence each. Its kind is known when its image is.
+pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
+    let rights = &container.rights;
+    let all = [
+        (container.tuning.init, "a small init: it has its own"),
+        (!rights.described.is_empty(), "--gpus: give what their description lists with --lxc"),
+        (!rights.devices.is_empty(), "--device: give lxc.cgroup.devices.allow and lxc.mount.entry with --lxc"),
+        (
+            container.tuning.sysctls.keys().any(|key| !key.starts_with("net.")),
+            "kernel parameters but those of its network, which begin with net.",
+        ),
+        (!rights.groups.is_empty(), "further groups: its users have those of its own files"),
+        (rights.unfiltered || rights.unmasked, "--security-opt: see --privileged and --nesting"),
+        (
+            container.files.iter().any(|file| file.path.starts_with("/run/") || file.path.starts_with("/tmp/")),
+            "files below /run and /tmp, which it makes anew when it boots: give them another place, as in --secret db:/etc/secrets/db",
+        ),
+    ];
+    let system = container.kind == ContainerKind::System;
+    all.into_iter()
+        .filter(|(asked, _)| system && *asked)
+        .map(|(_, what)| format!("a whole system does not take {what}"))
+        .collect()
+}
+
+/// What a pod of whole systems cannot share with its server. Their kind is known when their images are.
+pub fn system_pod(template: &PodTemplate) -> Vec<String> {
+    let all = [
+        (template.network == NetworkMode::Host, "its server's network, which it would set up anew: leave out --network host"),
+        (template.shared != HostNamespaces::default(), "namespaces of its server: leave out --pid, --ipc, --uts and --cgroupns"),
+    ];
+    let systems = template.containers.iter().any(|container| container.kind == ContainerKind::System);
+    all.into_iter()
+        .filter(|(asked, _)| systems && *asked)
+        .map(|(_, what)| format!("a whole system cannot be in {what}"))
+        .collect()
+}
+
+fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
+    let (name, mut out) = (&container.name, Vec::new());
+    for mount in &container.mounts {
+        if !mount.source.starts_with('/') && !is_volume_name(&mount.source) {
+            let source = &mount.source;
+            out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
+        }
+        if let Some(subpath) = &mount.subpath
+            && (mount.source.starts_with('/') || subpath.starts_with('/') || subpath.split('/').any(|part| part == ".."))
+        {
+            out.push(format!("subpath {subpath:?} of container {name} must be a relative path inside a named volume"));
+        }
+        let absolute = mount.target.starts_with('/') && !mount.target.split('/').any(|part| part == "..");
+        if !absolute || mount.target == "/" {
+            out.push(format!("mount target {:?} of container {name} must be an absolute path below /", mount.target));
+        }
+    }
+    out
+}
+
+/// The first place that two mounts would have, however it is written.
+fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
+    let place =
+        |target: &str| target.split('/').filter(|part| !matches!(*part, "" | ".")).map(|part| format!("/{part}")).collect();
+    let mut seen = BTreeSet::new();
+    let targets = container
+        .mounts
+        .iter()
+        .map(|mount| &mount.target)
+        .chain(container.tuning.tmpfs.keys())
+        .chain(container.files.iter().map(|file| &file.path));
+    targets.map(|target| place(target)).find(|place: &String| !seen.insert(place.clone()))
+}
+
+/// Whether a text can be a volume's name, which is that of a directory too.
+pub fn is_volume_name(text: &str) -> bool {
+    let letter = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
+    (1..=200).contains(&text.len()) && text.bytes().all(letter) && !text.starts_with('.')
+}
+
+/// Complaints about host names; empty when they are fine. `domain` is the cluster's own, whose names are the containers'.
+pub fn hosts(hosts: &[String], domain: &str) -> Vec<String> {
+    hosts.iter().filter_map(|host| validate_host(host, domain)).collect()
+}
+
+fn validate_host(host: &str, domain: &str) -> Option<String> {
+    let labels: Vec<&str> = host.split('.').collect();
+    let named = labels.iter().all(|label| Name::parse("host", label).is_ok());
+    let number = labels.last().is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
+    if !named || number || labels.len() < 2 || host.len() > HOST_MAX {
+        return Some(format!("{host:?} is not a host name: use a name with a dot, of a-z, 0-9, - and ., as in blog.example.org"));
+    }
+    let inside = host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    inside.then(|| format!("{host} is in the cluster's own domain {domain}, where names are those of containers: choose another"))
+}
+
+fn validate_check(check: &HealthCheck) -> Option<String> {
+    match &check.probe {
+        Probe::Command(argv) if argv.is_empty() => Some("the command is empty".to_owned()),
+        Probe::Tcp(0) | Probe::Http { port: 0, .. } | Probe::Grpc { port: 0, .. } => {
+            Some("port 0 cannot be checked: use 1 to 65535".to_owned())
+        }
+        Probe::Http { path, .. } if !path.starts_with('/') => Some(format!("path {path:?} must begin with /")),
+        Probe::Http { options, .. } if options.validate().is_some() => options.validate(),
+        Probe::Grpc { service, .. } if service.len() > SERVICE_MAX => {
+            Some(format!("a service's name has at most {SERVICE_MAX} bytes"))
+        }
+        _ if check.retries == 0 => Some("retries must be at least 1".to_owned()),
+        _ if check.timeout.0 == 0 || check.interval.0 == 0 => Some("interval and timeout must be longer than 0".to_owned()),
+        _ => None,
+    }
+}
+
+/// Complaints about a job; empty when it is fine.
+pub fn job(spec: &JobSpec) -> Vec<String> {
+    let mut out = pod(&spec.template);
+    if spec.count > JobSpec::COUNT_MAX {
+        out.push(format!("a job has at most {} instances, not {}", JobSpec::COUNT_MAX, spec.count));
+    }
+    if spec.template.containers.iter().any(|container| container.restarts_max.is_some()) {
+        out.push("a job replaces what fails, however often: leave out how often it may be started again".to_owned());
+    }
+    out.extend(spec.offers.validate());
+    if spec.placement.per_server == Some(0) {
+        out.push("at most 0 instances per server leaves no place: use 1 or more".to_owned());
+    }
+    if spec.update.parallel == Some(0) {
+        out.push("an upgrade of 0 instances at a time never ends: use 1 or more".to_owned());
+    }
+    out
+}
+
+/// Turns complaints into one usage error, the first as its sentence.
+pub fn check(errors: Vec<String>) -> Result<()> {
+    let mut complaints = errors.into_iter();
+    match complaints.next() {
+        None => Ok(()),
+        Some(first) => Err(Error { details: complaints.collect(), ..Error::usage(first) }),
+    }
+}
+
+/// A count as typed: `-1` and absurd numbers get a sentence.
+pub fn count(count: i64) -> Result<u32> {
+    u32::try_from(count)
+        .ok()
+        .filter(|n| *n <= JobSpec::COUNT_MAX)
+        .ok_or_else(|| Error::usage(format!("{count} is not a number of instances: use 0 to {}", JobSpec::COUNT_MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_names_are_names_outside_the_clusters_domain() {
+        let hosts = |host: &str| hosts(&[host.to_owned()], "internal");
+        for good in ["blog.example", "blog.example.org", "a.b", "x.internals", "1.example"] {
+            assert_eq!(hosts(good), Vec::<String>::new(), "{good}");
+        }
+        for bad in
+            ["", "blog", "Blog.example", "a..b", ".a.b", "a.b.", "10.0.0.1", "a_b.c", "-a.b", &format!("{}a.b", "a.".repeat(130))]
+        {
+            assert!(hosts(bad).iter().any(|why| why.contains("is not a host name")), "{bad}");
+        }
+        assert!(hosts("blog.internal")[0].contains("the cluster's own domain internal"));
+    }
+
+    #[test]
+    fn settings_that_conflict_with_namespaces_are_rejected() {
+        let template = |more: serde_json::Value| {
+            let mut whole = serde_json::json!({"containers": [{"name": "main", "image": {"name": "a"}}]});
+            whole.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            serde_json::from_value::<PodTemplate>(whole).unwrap()
+        };
+        let container = |more: serde_json::Value| {
+            let mut main = serde_json::json!({"name": "main", "image": {"name": "a"}});
+            main.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            serde_json::json!([main])
+        };
+        let publish = serde_json::json!([{"host": 80, "container": 80}]);
+        let tcp = container(serde_json::json!({"probes": {"readiness": {"probe": {"tcp": 80}}}}));
+        let command = container(serde_json::json!({"health": {"probe": {"command": ["true"]}}}));
+        let sized = container(serde_json::json!({"tuning": {"shm": 1_048_576}}));
+        let mapped = container(serde_json::json!({"user_namespace": true}));
+        for (more, errors) in [
+            (serde_json::json!({"network": "none", "containers": command}), 0),
+            (serde_json::json!({"network": "host", "containers": tcp}), 0),
+            (serde_json::json!({"publish": publish, "naming": {"aliases": ["db"], "hostname": "x"}, "containers": tcp}), 0),
+            (serde_json::json!({"network": "none", "publish": publish}), 1),
+            (serde_json::json!({"network": "host", "publish": publish}), 1),
+            (serde_json::json!({"network": "none", "naming": {"aliases": ["db"]}}), 1),
+            (serde_json::json!({"network": "none", "containers": tcp}), 1),
+            (serde_json::json!({"shared": {"uts": true}, "naming": {"hostname": "x"}}), 1),
+            (serde_json::json!({"shared": {"ipc": true}, "containers": sized}), 1),
+            (serde_json::json!({"shared": {"pid": true}, "containers": mapped}), 1),
+        ] {
+            let template = template(more);
+            assert_eq!(pod(&template).len(), errors, "{template:?}: {:?}", pod(&template));
+            assert!(system_pod(&template).is_empty(), "an application");
+        }
+        let system = container(serde_json::json!({"kind": "system"}));
+        for (more, errors) in [("none", 0), ("cluster", 0), ("host", 1)] {
+            assert_eq!(system_pod(&template(serde_json::json!({"network": more, "containers": system}))).len(), errors);
+        }
+    }
+
+    #[test]
+    fn a_path_is_mounted_only_once() {
+        let twice = |targets: &[&str]| {
+            let json = serde_json::json!({"name": "main", "image": {"name": "a"}, "mounts": targets.iter()
+                .map(|target| serde_json::json!({"source": "/x", "target": target})).collect::<Vec<_>>()});
+            duplicate_mount_target(&serde_json::from_value(json).unwrap())
+        };
+        for same in [["/a", "/a"], ["/a", "/a/"], ["/a/b", "//a/./b"]] {
+            assert_eq!(twice(&same).as_deref(), Some(same[0]), "{same:?}");
+        }
+        assert_eq!(twice(&["/a", "/a/b", "/b", "/ab"]), None);
+    }
+
+    #[test]
+    fn volumes_are_names_of_directories() {
+        assert!(["blog", "blog-db.var.lib.mysql", "A_1"].into_iter().all(is_volume_name));
+        assert!(!["", "..", ".a", "a/b", "../a", "a b", &"a".repeat(201)].into_iter().any(is_volume_name));
+    }
+}

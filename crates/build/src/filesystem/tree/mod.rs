@@ -1,0 +1,449 @@
+//! Trees of files: listed, hashed, and copied with all that belongs to them: owners, permissions, times, attributes, links, holes.
+
+use crate::{
+    error::{Error, Result, cannot},
+    filesystem::root::{Ids, Root, is_directory, kind, stat_at},
+};
+use nix::{
+    dir::Dir,
+    errno::Errno,
+    fcntl::{AtFlags, OFlag, openat, readlinkat},
+    sys::{
+        stat::{FileStat, Mode, SFlag, UtimensatFlags, fchmod, fstat, futimens, mkdirat, mknodat, utimensat},
+        time::TimeSpec,
+    },
+    unistd::{Gid, Uid, UnlinkatFlags, Whence, fchown, fchownat, linkat, lseek, symlinkat, unlinkat},
+};
+use recipe::Ignore;
+use sha2::{Digest as _, Sha256};
+use std::{
+    collections::HashMap,
+    ffi::{CString, OsStr, OsString},
+    fs::File,
+    io::{self, Read as _, Seek as _, SeekFrom},
+    os::{
+        fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd},
+        unix::ffi::{OsStrExt as _, OsStringExt as _},
+    },
+    path::{Path, PathBuf},
+};
+
+/// Deepest nesting of directories.
+const MAX_DEPTH: usize = 250;
+const READ_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
+/// Permission bits.
+const PERMISSIONS: u32 = 0o7777;
+/// Longest list of names of attributes, and longest value (XATTR_LIST_MAX, XATTR_SIZE_MAX in limits.h).
+const MAX_XATTR_BYTES: usize = 64 << 10;
+
+/// Names in a directory, in order of their bytes.
+pub fn sorted_names(directory: BorrowedFd<'_>, shown: &Path) -> Result<Vec<OsString>> {
+    let listed = || -> nix::Result<Vec<OsString>> {
+        let mut listing = Dir::openat(directory, ".", READ_FLAGS | OFlag::O_DIRECTORY, Mode::empty())?;
+        let mut names = Vec::new();
+        for entry in listing.iter() {
+            let name = OsString::from_vec(entry?.file_name().to_bytes().to_vec());
+            if name != "." && name != ".." {
+                names.push(name);
+            }
+        }
+        names.sort_unstable();
+        Ok(names)
+    };
+    listed().map_err(Error::errno(cannot("list", shown)))
+}
+
+fn open_at(directory: BorrowedFd<'_>, name: &OsStr, kind: OFlag, shown: &Path) -> Result<OwnedFd> {
+    openat(directory, name, READ_FLAGS | kind, Mode::empty()).map_err(Error::errno(cannot("open", shown)))
+}
+
+fn too_deep(shown: &Path) -> Error {
+    Error::Invalid(format!("{} lies more than {MAX_DEPTH} directories deep", shown.display()))
+}
+
+/// Takes a tree into a digest: names, kinds, permissions and content; not times, and owners only if they count.
+pub struct TreeHasher<'a> {
+    hash: Sha256,
+    ignore: &'a Ignore,
+    owners: bool,
+}
+
+impl<'a> TreeHasher<'a> {
+    /// Without what is ignored, seen from the directory that is copied.
+    pub fn new(ignore: &'a Ignore, owners: bool) -> Self {
+        Self { hash: Sha256::new(), ignore, owners }
+    }
+
+    /// The digest.
+    pub fn finish(self) -> String {
+        hex::encode(self.hash.finalize())
+    }
+
+    fn add_bytes(&mut self, text: &[u8]) {
+        self.hash.update((text.len() as u64).to_be_bytes());
+        self.hash.update(text);
+    }
+
+    /// A file or a whole directory, under this name. The last link of the path is followed.
+    pub fn add(&mut self, root: &Root, path: &Path) -> Result<()> {
+        let opened = root.open_in(path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).map_err(Error::errno(cannot("open", path)))?;
+        let stat = fstat(&opened).map_err(Error::errno(cannot("look at", path)))?;
+        self.add_bytes(path.as_os_str().as_bytes());
+        if is_directory(&stat) {
+            self.add_directory(opened.as_fd(), Path::new(""), &stat, 0)
+        } else {
+            self.add_file(opened, path, &stat)
+        }
+    }
+
+    fn add_metadata(&mut self, stat: &FileStat) {
+        self.hash.update(stat.st_mode.to_be_bytes());
+        if self.owners {
+            self.hash.update(stat.st_uid.to_be_bytes());
+            self.hash.update(stat.st_gid.to_be_bytes());
+        }
+    }
+
+    fn add_attributes(&mut self, file: BorrowedFd<'_>, shown: &Path) -> Result<()> {
+        for (name, value) in attributes(file).map_err(Error::io(cannot("read the attributes of", shown)))? {
+            self.add_bytes(name.to_bytes());
+            self.add_bytes(&value);
+        }
+        Ok(())
+    }
+
+    fn add_directory(&mut self, directory: BorrowedFd<'_>, path: &Path, stat: &FileStat, depth: usize) -> Result<()> {
+        if depth > MAX_DEPTH {
+            return Err(too_deep(path));
+        }
+        self.add_metadata(stat);
+        self.add_attributes(directory, path)?;
+        for name in sorted_names(directory, path)? {
+            let inner = path.join(&name);
+            if self.ignore.ignores(&inner.to_string_lossy()) && !may_contain_included(self.ignore, directory, &name) {
+                continue;
+            }
+            let Some(stat) = stat_at(directory, &name).map_err(Error::errno(cannot("look at", &inner)))? else { continue };
+            self.add_bytes(name.as_bytes());
+            match kind(&stat) {
+                SFlag::S_IFDIR => {
+                    let opened = open_at(directory, &name, OFlag::O_DIRECTORY, &inner)?;
+                    self.add_directory(opened.as_fd(), &inner, &stat, depth + 1)?;
+                }
+                SFlag::S_IFREG => self.add_file(open_at(directory, &name, OFlag::empty(), &inner)?, &inner, &stat)?,
+                SFlag::S_IFLNK => {
+                    let link = readlinkat(directory, name.as_os_str()).map_err(Error::errno(cannot("read", &inner)))?;
+                    self.add_bytes(link.as_bytes());
+                    self.add_metadata(&stat);
+                }
+                _ => self.add_metadata(&stat),
+            }
+        }
+        self.add_bytes(b"..");
+        Ok(())
+    }
+
+    fn add_file(&mut self, file: OwnedFd, shown: &Path, stat: &FileStat) -> Result<()> {
+        self.add_metadata(stat);
+        self.add_attributes(file.as_fd(), shown)?;
+        self.hash.update(stat.st_size.to_be_bytes());
+        let mut file = File::from(file);
+        io::copy(&mut file, &mut Sink(&mut self.hash)).map_err(Error::io(cannot("read", shown))).map(drop)
+    }
+}
+
+struct Sink<'a>(&'a mut Sha256);
+
+impl io::Write for Sink<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A directory that is ignored may have files in it that are not.
+fn may_contain_included(ignore: &Ignore, directory: BorrowedFd<'_>, name: &OsStr) -> bool {
+    let directory = matches!(stat_at(directory, name), Ok(Some(stat)) if is_directory(&stat));
+    directory && !ignore.prunes(&name.to_string_lossy())
+}
+
+/// Attributes that belong to a file wherever it is: the rest is about where it was.
+fn attributes(file: BorrowedFd<'_>) -> io::Result<Vec<(CString, Vec<u8>)>> {
+    let mut list = vec![0u8; MAX_XATTR_BYTES];
+    // SAFETY: the buffer outlives the call, which writes at most its length.
+    let length = unsafe { libc::flistxattr(file.as_raw_fd(), list.as_mut_ptr().cast(), list.len()) };
+    match Errno::result(length) {
+        Ok(length) => list.truncate(usize::try_from(length).unwrap_or_default()),
+        Err(Errno::ENOTSUP) => return Ok(Vec::new()),
+        Err(error) => return Err(error.into()),
+    }
+    let mut found = Vec::new();
+    for name in list.split(|byte| *byte == 0) {
+        let moves = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")
+            || name == b"security.capability"
+            || name.starts_with(b"system.posix_acl_");
+        if !moves {
+            continue;
+        }
+        let name = CString::new(name).map_err(io::Error::other)?;
+        let mut value = vec![0u8; MAX_XATTR_BYTES];
+        // SAFETY: name and buffer outlive the call, which writes at most the buffer's length.
+        let length = unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
+        match Errno::result(length) {
+            Ok(length) => value.truncate(usize::try_from(length).unwrap_or_default()),
+            Err(Errno::ENODATA) => continue,
+            Err(error) => return Err(error.into()),
+        }
+        found.push((name, value));
+    }
+    found.sort();
+    Ok(found)
+}
+
+fn set_attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
+    for (name, value) in attributes(from)? {
+        // SAFETY: name and value outlive the call; the length is the value's.
+        let done = unsafe { libc::fsetxattr(to.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
+        match Errno::result(done) {
+            Ok(_) | Err(Errno::ENOTSUP) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// What becomes of copied files.
+pub struct CopyOptions<'a> {
+    /// What is left out, seen from the directory that is copied.
+    pub ignore: &'a Ignore,
+    /// Whose they are; as they were when absent.
+    pub owner: Option<Ids>,
+    /// Their permissions; as they were when absent.
+    pub mode: Option<&'a recipe::Mode>,
+}
+
+/// Copies into one root.
+pub struct Copier<'a> {
+    to: &'a Root,
+    options: CopyOptions<'a>,
+    /// First copy of each file that has several names.
+    links: HashMap<(u64, u64), PathBuf>,
+}
+
+impl<'a> Copier<'a> {
+    /// Nothing copied yet.
+    pub fn new(to: &'a Root, options: CopyOptions<'a>) -> Self {
+        Self { to, options, links: HashMap::new() }
+    }
+
+    /// Whose new directories are.
+    pub fn owner(&self) -> Ids {
+        self.options.owner.unwrap_or_default()
+    }
+
+    /// Copies what is in a directory into another, which is made if it is missing: then it is like the first one.
+    pub fn copy_contents(&mut self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
+        let there = self.to.stat(to)?;
+        match &there {
+            Some(stat) if !is_directory(stat) => return Err(Error::Invalid(format!("/{} is not a directory", to.display()))),
+            _ => drop(self.to.create_directories(to, self.owner())?),
+        }
+        self.copy_entries(from, Path::new(""), to, false)?;
+        if there.is_none() { self.copy_directory_metadata(from, to) } else { Ok(()) }
+    }
+
+    /// Makes a directory like another, without what is in it; its parent is there. One that is there stays as it is.
+    pub fn copy_empty_directory(&mut self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
+        if self.to.stat(to)?.is_some_and(|stat| is_directory(&stat)) {
+            return Ok(());
+        }
+        self.create_directory(to)?;
+        self.copy_directory_metadata(from, to)
+    }
+
+    /// `seen`: the directory, from the one that is copied. `unmade`: it is ignored itself, and made only when something in it is not.
+    fn copy_entries(&mut self, from: BorrowedFd<'_>, relative: &Path, to: &Path, is_ignored: bool) -> Result<()> {
+        if relative.iter().count() > MAX_DEPTH {
+            return Err(too_deep(relative));
+        }
+        for name in sorted_names(from, relative)? {
+            let (seen, to) = (relative.join(&name), to.join(&name));
+            let ignored = self.options.ignore.ignores(&seen.to_string_lossy());
+            if ignored && !may_contain_included(self.options.ignore, from, &name) {
+                continue;
+            }
+            let Some(stat) = stat_at(from, &name).map_err(Error::errno(cannot("look at", &seen)))? else { continue };
+            if is_ignored && !ignored {
+                self.to.create_directories(to.parent().unwrap_or(Path::new("")), self.owner())?;
+            }
+            if !is_directory(&stat) {
+                self.copy_entry(from, &name, &to)?;
+                continue;
+            }
+            let opened = open_at(from, &name, OFlag::O_DIRECTORY, &seen)?;
+            if !ignored {
+                self.create_directory(&to)?;
+            }
+            self.copy_entries(opened.as_fd(), &seen, &to, ignored)?;
+            if !ignored {
+                self.copy_directory_metadata(opened.as_fd(), &to)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a directory whose parent is there; one that is there, also through a link, stays.
+    fn create_directory(&self, to: &Path) -> Result<()> {
+        match self.to.stat(to)? {
+            Some(stat) if is_directory(&stat) => return Ok(()),
+            Some(_) => return Err(Error::Invalid(format!("/{} is a file, and a directory is to be copied there", to.display()))),
+            None => {}
+        }
+        let (parent, name) = self.to.parent(to)?;
+        self.remove_existing(&parent, name, to)?;
+        mkdirat(&parent, name, Mode::from_bits_truncate(0o700)).map_err(Error::errno(cannot("make", to)))
+    }
+
+    /// Takes away a file or link that is in the way.
+    fn remove_existing(&self, parent: &OwnedFd, name: &OsStr, shown: &Path) -> Result<()> {
+        match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
+            Ok(()) | Err(Errno::ENOENT) => Ok(()),
+            Err(Errno::EISDIR) => {
+                Err(Error::Invalid(format!("/{} is a directory, and a file is to be copied there", shown.display())))
+            }
+            Err(error) => Err(Error::errno(cannot("replace", shown))(error)),
+        }
+    }
+
+    /// Makes a directory that is there like another: owner, permissions, attributes, time.
+    pub fn copy_directory_metadata(&self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
+        let stat = fstat(from).map_err(Error::errno(cannot("look at", to)))?;
+        let made = self.to.directory(to).map_err(Error::errno(cannot("open", to)))?;
+        self.copy_metadata(from, &stat, made.as_fd(), to)
+    }
+
+    /// Owner, permissions, attributes, times, in this order: each is changed by the one before.
+    fn copy_metadata(&self, from: BorrowedFd<'_>, stat: &FileStat, to: BorrowedFd<'_>, shown: &Path) -> Result<()> {
+        let (uid, gid) = self.ids(stat);
+        fchown(to, Some(uid), Some(gid)).map_err(Error::errno(cannot("give an owner to", shown)))?;
+        let mode = Mode::from_bits_truncate(self.mode(stat));
+        fchmod(to, mode).map_err(Error::errno(cannot("set the mode of", shown)))?;
+        set_attributes(from, to).map_err(Error::io(cannot("set the attributes of", shown)))?;
+        let time = TimeSpec::new(stat.st_mtime, stat.st_mtime_nsec);
+        futimens(to, &time, &time).map_err(Error::errno(cannot("set the time of", shown)))
+    }
+
+    fn ids(&self, stat: &FileStat) -> (Uid, Gid) {
+        let ids = self.options.owner.unwrap_or(Ids { uid: stat.st_uid, gid: stat.st_gid });
+        (Uid::from_raw(ids.uid), Gid::from_raw(ids.gid))
+    }
+
+    fn mode(&self, stat: &FileStat) -> u32 {
+        let had = stat.st_mode & PERMISSIONS;
+        self.options.mode.map_or(had, |mode| mode.apply(had, is_directory(stat)))
+    }
+
+    /// Copies one name that is no directory to a path whose parents are there.
+    fn copy_entry(&mut self, from: BorrowedFd<'_>, name: &OsStr, to: &Path) -> Result<()> {
+        let Some(stat) = stat_at(from, name).map_err(Error::errno(cannot("look at", to)))? else { return Ok(()) };
+        match kind(&stat) {
+            SFlag::S_IFREG => self.copy_file(open_at(from, name, OFlag::empty(), to)?, to),
+            SFlag::S_IFLNK => {
+                let link = readlinkat(from, name).map_err(Error::errno(cannot("read", to)))?;
+                if self.link_if_copied(&stat, to)? { Ok(()) } else { self.symlink(&link, &stat, to) }
+            }
+            SFlag::S_IFIFO => self.pipe(&stat, to),
+            // Sockets belong to programs that run, and images may not bring devices.
+            _ => Ok(()),
+        }
+    }
+
+    fn symlink(&self, link: &OsStr, stat: &FileStat, to: &Path) -> Result<()> {
+        let (parent, name) = self.to.parent(to)?;
+        self.remove_existing(&parent, name, to)?;
+        symlinkat(link, &parent, name).map_err(Error::errno(cannot("make the link", to)))?;
+        self.set_owner_and_time(&parent, name, stat, to)
+    }
+
+    fn pipe(&self, stat: &FileStat, to: &Path) -> Result<()> {
+        let (parent, name) = self.to.parent(to)?;
+        self.remove_existing(&parent, name, to)?;
+        let mode = Mode::from_bits_truncate(self.mode(stat));
+        mknodat(&parent, name, SFlag::S_IFIFO, mode, 0).map_err(Error::errno(cannot("make the pipe", to)))?;
+        self.set_owner_and_time(&parent, name, stat, to)
+    }
+
+    fn set_owner_and_time(&self, parent: &OwnedFd, name: &OsStr, stat: &FileStat, shown: &Path) -> Result<()> {
+        let (uid, gid) = self.ids(stat);
+        fchownat(parent, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
+            .map_err(Error::errno(cannot("give an owner to", shown)))?;
+        let time = TimeSpec::new(stat.st_mtime, stat.st_mtime_nsec);
+        utimensat(parent, name, &time, &time, UtimensatFlags::NoFollowSymlink)
+            .map_err(Error::errno(cannot("set the time of", shown)))
+    }
+
+    /// A further name of something that has been copied.
+    fn link_if_copied(&mut self, stat: &FileStat, to: &Path) -> Result<bool> {
+        if stat.st_nlink < 2 {
+            return Ok(false);
+        }
+        let Some(first) = self.links.get(&(stat.st_dev, stat.st_ino)) else {
+            self.links.insert((stat.st_dev, stat.st_ino), to.to_owned());
+            return Ok(false);
+        };
+        if first == to {
+            return Ok(true);
+        }
+        let ((from, old), (parent, new)) = (self.to.parent(first)?, self.to.parent(to)?);
+        self.remove_existing(&parent, new, to)?;
+        linkat(&from, old, &parent, new, AtFlags::empty()).map_err(Error::errno(cannot("link", to)))?;
+        Ok(true)
+    }
+
+    /// Copies an open file to a path whose parent is there.
+    pub fn copy_file(&mut self, from: OwnedFd, to: &Path) -> Result<()> {
+        let stat = fstat(&from).map_err(Error::errno(cannot("look at", to)))?;
+        if kind(&stat) != SFlag::S_IFREG {
+            return Err(Error::Invalid(format!("what is to be copied to /{} is no file", to.display())));
+        }
+        if self.link_if_copied(&stat, to)? {
+            return Ok(());
+        }
+        let (parent, name) = self.to.parent(to)?;
+        self.remove_existing(&parent, name, to)?;
+        let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let made = openat(&parent, name, flags, Mode::from_bits_truncate(0o600)).map_err(Error::errno(cannot("make", to)))?;
+        let (mut from, mut made) = (File::from(from), File::from(made));
+        copy_sparse(&mut from, &mut made, stat.st_size).map_err(Error::io(cannot("write", to)))?;
+        self.copy_metadata(from.as_fd(), &stat, made.as_fd(), to)
+    }
+}
+
+/// Copies what a file holds, its holes as holes.
+fn copy_sparse(from: &mut File, to: &mut File, size: i64) -> io::Result<()> {
+    let mut at = 0;
+    while at < size {
+        let begin = match lseek(&*from, at, Whence::SeekData) {
+            Ok(begin) => begin,
+            Err(Errno::ENXIO) => break,
+            // A file system that knows nothing of holes.
+            Err(_) => at,
+        };
+        let end = lseek(&*from, begin, Whence::SeekHole).unwrap_or(size).min(size);
+        from.seek(SeekFrom::Start(begin.cast_unsigned()))?;
+        to.seek(SeekFrom::Start(begin.cast_unsigned()))?;
+        let length = (end - begin).cast_unsigned();
+        if io::copy(&mut (&mut *from).take(length), to)? < length {
+            break;
+        }
+        at = end;
+    }
+    to.set_len(size.cast_unsigned())
+}
+
+#[cfg(test)]
+mod tests;

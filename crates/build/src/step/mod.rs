@@ -1,0 +1,7 @@
+//! Executes the steps that change files (`RUN`, `COPY`, `ADD` and `WORKDIR`), and finds and hashes their input files.
+
+pub mod copy;
+pub mod download;
+pub mod input_digests;
+pub mod run;
+pub mod sources;

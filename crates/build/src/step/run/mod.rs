@@ -1,0 +1,220 @@
+//! `RUN`: a command in a container of its own, on top of a stage's layers.
+
+pub mod mount_points;
+pub mod mounts;
+pub mod output;
+pub mod server_apt;
+
+use crate::{
+    error::{Error, Result, cannot},
+    filesystem::work_dir::WorkDir,
+    session::BuildSession,
+    step::run::{mount_points::Stubs, mounts::RunMounts, output::CommandExit},
+};
+use api::{
+    InstanceId, Name,
+    spec::{ContainerKind, HostNamespaces, Logging, NetworkMode, system::SystemRules},
+};
+use driver::{
+    build::BuildNamespace,
+    image::Upper,
+    network::OWN_NAMESPACE,
+    runtime::{ContainerRun, PodRun},
+};
+use recipe::{dockerfile::instruction::Network, effect::Run};
+use std::{
+    fs,
+    net::{IpAddr, Ipv4Addr},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// What the container is called, inside as well.
+const NAME: &str = "build";
+/// A read that takes longer is the chance to ask whether anybody still waits.
+const CONSOLE_READ_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A container, and its network. They go when this is dropped.
+struct Pod<'a> {
+    session: &'a BuildSession<'a>,
+    id: InstanceId,
+}
+
+impl Drop for Pod<'_> {
+    fn drop(&mut self) {
+        let tools = &self.session.builder.drivers;
+        let gone = tools.runtime.remove(self.id).and(tools.networks.close(self.id));
+        if let Err(error) = gone {
+            tracing::warn!(%error, "a build's container stays until the agent starts again");
+        }
+    }
+}
+
+/// A command, and what its failure is told with.
+pub struct Command<'a> {
+    /// What runs.
+    pub run: &'a Run,
+    /// On what, lowest first.
+    pub layers: &'a [PathBuf],
+    /// Which line of which file it is from.
+    pub place: &'a str,
+    /// As it is written, on one line.
+    pub text: &'a str,
+    /// Is told each line it says.
+    pub on_line: &'a dyn Fn(&str),
+}
+
+/// Runs a command, and hands on what it changed while that is still there.
+pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) -> Result<T>) -> Result<T> {
+    let work = session.work.create_nested()?;
+    let prepared = mounts::prepare(session, command.run, &work)?;
+    let targets: Vec<String> = prepared.mounts.iter().map(|mount| mount.target.clone()).collect();
+    let none = [work.create_subdir()?];
+    let layers = if command.layers.is_empty() { &none } else { command.layers };
+    let command = Command { layers, ..*command };
+    let stubs = Stubs::scan(layers, &targets, &work)?;
+    let id = InstanceId(u64::from_be_bytes(base::env::random_bytes()));
+    let pod = Pod { session, id };
+    let way = open_network(session, command.run, id, &work)?;
+    let ended = run_container(session, &pod_run(&pod, way, &command, &prepared)?, command.on_line)?;
+    if ended.code != Some(0) {
+        let how = match (ended.code, ended.message) {
+            (_, Some(message)) => format!("failed: {message}"),
+            (Some(code), None) => format!("ended with exit code {code}"),
+            (None, None) => "ended, and how could not be recorded".to_owned(),
+        };
+        let (place, command) = (command.place.to_owned(), command.text.to_owned());
+        return Err(Error::Command { place, command, how, last: ended.last });
+    }
+    let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
+    let upper = upper.ok_or_else(|| Error::Invalid("what the command changed is gone".to_owned()))?;
+    stubs.clear(&upper.path)?;
+    let done = then(&upper);
+    drop(pod);
+    done
+}
+
+/// The network of a command. In a sandbox it is the machine's, since servers there have no way out.
+fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &WorkDir) -> Result<BuildNamespace> {
+    let own = || BuildNamespace { path: OWN_NAMESPACE.into(), address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST };
+    match (run.network, &session.builder.options.network) {
+        (Network::Default, None) if server_apt::is_used(session, run) => Ok(own()),
+        // What is written in a file is not what the person who builds it has asked for.
+        (Network::Host, _) if session.input.request.commands.network != NetworkMode::Host => {
+            let sentence = "--network=host would give a build the server's own network: remove it, or build with --network host";
+            Err(Error::Invalid(sentence.to_owned()))
+        }
+        (Network::Host, _) => Ok(own()),
+        (Network::Default, Some(outer)) => {
+            // By a name of ours: what starts a container lets go of the directory that a namespace lies in.
+            let path = work.create_subdir()?.join("network");
+            std::os::unix::fs::symlink(outer, &path).map_err(Error::io(cannot("make", &path)))?;
+            Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
+        }
+        (Network::Default, None) => Ok(session.builder.drivers.networks.open(id, true)?),
+        (Network::None, _) => Ok(session.builder.drivers.networks.open(id, false)?),
+    }
+}
+
+fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: &RunMounts) -> Result<PodRun> {
+    let Pod { session, id } = *pod;
+    let Command { run, layers, .. } = *command;
+    let commands = &session.input.request.commands;
+    let container = ContainerRun {
+        name: Name::parse("container", NAME)?,
+        kind: ContainerKind::App,
+        layers: layers.to_vec(),
+        argv: run.argv.clone(),
+        env: run.env.iter().chain(&run.proxies).chain(&prepared.env).cloned().collect(),
+        user: run.user.clone(),
+        workdir: run.workdir.clone(),
+        mounts: prepared.mounts.clone(),
+        volumes: Vec::new(),
+        limits: commands.limits.clone(),
+        stop_signal: libc::SIGTERM,
+        user_namespace: false,
+        read_only: false,
+        terminal: false,
+        size: None,
+        stdin: false,
+        awaited: true,
+        init_container: false,
+        after: Vec::new(),
+        rights: commands.rights.clone(),
+        tuning: commands.tuning.clone(),
+        logging: Logging::default(),
+        journal: Vec::new(),
+        system: SystemRules::default(),
+    };
+    let like_server = server_apt::is_used(session, run);
+    let resolv_conf = if run.network == Network::None { String::new() } else { resolv_conf_text(session, like_server) };
+    let (hostname, address) = (NAME.to_owned(), way.address);
+    let hosts = commands.hosts.iter().map(|host| (host.name.clone(), host.address.unwrap_or(IpAddr::V4(way.server))));
+    let hosts = hosts.chain(if like_server { server_apt::hosts() } else { Vec::new() }).collect();
+    let shared = HostNamespaces::default();
+    Ok(PodRun {
+        id,
+        leases: Vec::new(),
+        hostname,
+        netns: way.path,
+        address,
+        resolv_conf,
+        hosts,
+        shared,
+        containers: vec![container],
+    })
+}
+
+/// Whom commands ask for names: whom the server asks. A resolver of its own on a loopback address is not reached from
+/// another network; systemd's keeps the list of those it asks itself.
+fn resolv_conf_text(session: &BuildSession<'_>, in_server_network: bool) -> String {
+    const OWN: &str = "/etc/resolv.conf";
+    const SYSTEMD: &str = "/run/systemd/resolve/resolv.conf";
+    let own = fs::read_to_string(OWN).unwrap_or_default();
+    if in_server_network || session.builder.options.network.is_some() {
+        return own;
+    }
+    let reachable = without_loopback(&own);
+    if reachable.contains("nameserver") || !Path::new(SYSTEMD).exists() {
+        return reachable;
+    }
+    without_loopback(&fs::read_to_string(SYSTEMD).unwrap_or_default())
+}
+
+fn without_loopback(text: &str) -> String {
+    let reached = |line: &&str| {
+        let server = line.strip_prefix("nameserver").map(str::trim);
+        !server.is_some_and(|server| server.starts_with("127.") || server == "::1")
+    };
+    text.lines().filter(reached).map(|line| format!("{line}\n")).collect()
+}
+
+/// Starts the container and reads what it says until it has ended.
+fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str)) -> Result<CommandExit> {
+    let tools = &session.builder.drivers;
+    let could_not = |message: String| CommandExit { code: None, message: Some(message), last: Vec::new() };
+    if let Err(error) = tools.runtime.ensure(pod) {
+        return if error.retryable { Err(error.into()) } else { Ok(could_not(error.message)) };
+    }
+    let console = tools.inspect.attach(pod.id, None, true)?;
+    console.stream.set_read_timeout(Some(CONSOLE_READ_TIMEOUT)).map_err(Error::io("read what the command says"))?;
+    let ended = output::follow(&console.stream, on_line, &|| session.check_cancelled().is_err())?;
+    if ended.code == Some(0) {
+        return Ok(ended);
+    }
+    // What there is to say beyond the code is in the record.
+    let seen = tools.runtime.observe()?.into_iter().find(|status| status.id == pod.id);
+    let (code, message) = seen.map_or((None, None), |status| (status.exit_code, status.message));
+    Ok(CommandExit { code: ended.code.or(code), message: ended.message.or(message), ..ended })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_name_servers_are_removed() {
+        let text = "# c\nnameserver 127.0.0.53\nnameserver 192.0.2.1\nnameserver ::1\noptions edns0\n";
+        assert_eq!(without_loopback(text), "# c\nnameserver 192.0.2.1\noptions edns0\n");
+    }
+}

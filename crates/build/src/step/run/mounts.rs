@@ -1,0 +1,254 @@
+//! `RUN --mount`: what is only there while a command runs. Made in the build's own directory, and gone with it.
+
+use crate::{
+    cache::{lock_path, try_lock, try_lock_shared},
+    error::{Error, Result, cannot},
+    filesystem::{
+        overlay::{self, Writable},
+        root::{Ids, Root, is_directory, relative},
+        tree::{Copier, CopyOptions},
+        work_dir::{self, WorkDir},
+    },
+    session::BuildSession,
+    step::{
+        copy::{self, Files},
+        run::server_apt,
+    },
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use driver::runtime::MountRun;
+use nix::{
+    fcntl::{Flock, OFlag},
+    mount::{MsFlags, mount},
+    unistd::{Gid, Uid, chown},
+};
+use recipe::{
+    Ignore, Sharing,
+    effect::{Mount, Origin, Run, Script},
+};
+use std::{
+    fs::{self, File, Permissions},
+    os::{fd::AsRawFd as _, unix::fs::PermissionsExt as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// Most memory that secrets may take, in bytes.
+const SECRETS_MAX: u64 = 16 << 20;
+/// Pause between two looks whether a cache is free.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Most directories a cache may have whose writers each have their own.
+const PRIVATE_MAX: u32 = 64;
+/// Permissions of a script: read and executed by all.
+const SCRIPT_MODE: u32 = 0o555;
+
+/// What a command gets.
+#[derive(Default)]
+pub struct RunMounts {
+    /// In order.
+    pub mounts: Vec<MountRun>,
+    /// Secrets that are variables.
+    pub env: Vec<String>,
+    /// Caches that are in use.
+    cache_locks: Vec<Flock<File>>,
+}
+
+impl RunMounts {
+    fn add(&mut self, source: PathBuf, target: &str, read_only: bool) {
+        self.mounts.push(MountRun { subpath: None, source, target: target.to_owned(), read_only });
+    }
+}
+
+/// Makes everything a command has mounted.
+pub fn prepare(session: &BuildSession<'_>, run: &Run, work: &WorkDir) -> Result<RunMounts> {
+    let mut builder = MountBuilder { session, work, prepared: RunMounts::default(), secrets: None };
+    for mount in &run.mounts {
+        match mount {
+            Mount::Bind { from, source, target, read_only } => {
+                let path = builder.bind(from, source, *read_only)?;
+                builder.prepared.add(path, target, *read_only);
+            }
+            Mount::Cache { target, read_only, .. } => {
+                let path = builder.cache(mount)?;
+                builder.prepared.add(path, target, *read_only);
+            }
+            Mount::Secret { .. } if server_apt::is_granted(session, mount) => builder.apt_settings()?,
+            Mount::Secret { .. } => builder.secret(mount)?,
+            Mount::Tmpfs { target, size } => builder.prepared.add(mount_tmpfs(work, *size, 0o1777)?, target, false),
+        }
+    }
+    for script in &run.files {
+        builder.prepared.add(self::write_script(script, work)?, &script.path, true);
+    }
+    Ok(builder.prepared)
+}
+
+/// What a command gets, in the making.
+struct MountBuilder<'a> {
+    session: &'a BuildSession<'a>,
+    work: &'a WorkDir,
+    prepared: RunMounts,
+    /// The memory that secrets are in, once there are any.
+    secrets: Option<PathBuf>,
+}
+
+impl MountBuilder<'_> {
+    /// A secret becomes a file in memory, or a variable.
+    fn secret(&mut self, mount: &Mount) -> Result<()> {
+        let Mount::Secret { id, target, env, required, mode, uid, gid } = mount else { return Ok(()) };
+        let Some(secret) = self.session.input.request.secrets.get(id) else {
+            let missing = format!("the secret {id} was not given: add --secret id={id},src=path");
+            return if *required { Err(Error::Invalid(missing)) } else { Ok(()) };
+        };
+        let bytes = STANDARD.decode(&secret.0).map_err(|_| Error::Invalid(format!("the secret {id} arrived damaged")))?;
+        if let Some(name) = env {
+            let text = String::from_utf8(bytes.clone()).ok().filter(|text| !text.contains('\0'));
+            let text =
+                text.ok_or_else(|| Error::Invalid(format!("the secret {id} is no text, so that it cannot be a variable")))?;
+            self.prepared.env.push(format!("{name}={text}"));
+        }
+        if let Some(target) = target {
+            let directory = match &self.secrets {
+                Some(directory) => directory.clone(),
+                None => self.secrets.insert(mount_tmpfs(self.work, Some(SECRETS_MAX), 0o700)?).clone(),
+            };
+            let path = directory.join(self.prepared.mounts.len().to_string());
+            let made = fs::write(&path, bytes).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(*mode)));
+            made.map_err(Error::io("write a secret into memory"))?;
+            set_owner(&path, Ids { uid: *uid, gid: *gid })?;
+            self.prepared.add(path, target, true);
+        }
+        Ok(())
+    }
+
+    /// Mounts the server's apt settings and its local mirrors.
+    fn apt_settings(&mut self) -> Result<()> {
+        let directory = mount_tmpfs(self.work, Some(SECRETS_MAX), 0o700)?;
+        for mirror in (self.session.builder.drivers.apt_settings)(&directory, Path::new(server_apt::TARGET))? {
+            let target = mirror.components().collect::<PathBuf>().display().to_string();
+            self.prepared.add(mirror, &target, true);
+        }
+        self.prepared.add(directory, server_apt::TARGET, true);
+        self.prepared.env.extend(server_apt::environment());
+        Ok(())
+    }
+
+    /// Files from elsewhere. What is written into them goes into a layer that nobody keeps.
+    fn bind(&self, from: &Origin, source: &str, read_only: bool) -> Result<PathBuf> {
+        let (session, work) = (self.session, self.work);
+        let layers = session.layers_of(from)?;
+        let from = copy::origin(session, from, &layers)?;
+        let one;
+        let below: &[PathBuf] = match from.files {
+            Files::Directory(path) if read_only => return host_path(path, source, &from.description),
+            Files::Directory(path) => {
+                one = [path.to_owned()];
+                &one
+            }
+            Files::Layers(layers) => layers,
+        };
+        let (root, scratch, upper, beside) =
+            (work.create_subdir()?, work.create_subdir()?, work.create_subdir()?, work.create_subdir()?);
+        let writable = Writable { upper: &upper, work: &beside };
+        // Root is not the only one who is to read it.
+        fs::set_permissions(&upper, Permissions::from_mode(0o755)).map_err(Error::io(cannot("open up", &upper)))?;
+        overlay::with_private_cwd(|| overlay::mount_overlay(below, (!read_only).then_some(&writable), &root, &scratch))?;
+        host_path(&root, source, &from.description)
+    }
+
+    /// A directory that outlives the build: shared, one's own, or waited for.
+    fn cache(&mut self, mount: &Mount) -> Result<PathBuf> {
+        let (session, work) = (self.session, self.work);
+        let Mount::Cache { id, from, source, sharing, mode, uid, gid, .. } = mount else { return work.create_subdir() };
+        let all = session.builder.cache.mount(id)?;
+        let shared = all.join("shared");
+        let (path, held) = match sharing {
+            Sharing::Shared => poll_until_locked(session, || {
+                try_lock_shared(&lock_path(&shared)).map(|held| held.map(|held| (shared.clone(), held)))
+            })?,
+            Sharing::Locked => {
+                poll_until_locked(session, || try_lock(&lock_path(&shared)).map(|held| held.map(|held| (shared.clone(), held))))?
+            }
+            Sharing::Private => {
+                let mut free = (0..PRIVATE_MAX).map(|number| all.join(format!("private-{number}")));
+                free.find_map(|path| try_lock(&lock_path(&path)).transpose().map(|held| held.map(|held| (path, held))))
+                    .unwrap_or_else(|| Err(Error::Invalid(format!("the cache {id} is used by {PRIVATE_MAX} others"))))?
+            }
+        };
+        if !path.exists() {
+            // Complete, or not there.
+            let fresh = work.create_nested()?.unique_path();
+            let filling = all.join(fresh.file_name().unwrap_or_default()).with_extension(base::env::seed().to_string());
+            work_dir::create_private_dir(&filling)?;
+            self.seed_cache(from, source, &filling)?;
+            fs::set_permissions(&filling, Permissions::from_mode(*mode)).map_err(Error::io(cannot("open up", &filling)))?;
+            set_owner(&filling, Ids { uid: *uid, gid: *gid })?;
+            if fs::rename(&filling, &path).is_err() {
+                // Another one was quicker.
+                work_dir::unmount_and_remove(&filling)?;
+            }
+        }
+        self.prepared.cache_locks.push(held);
+        Ok(path)
+    }
+
+    /// What a new cache begins with.
+    fn seed_cache(&self, from: &Origin, source: &str, into: &Path) -> Result<()> {
+        if *from == Origin::Scratch {
+            return Ok(());
+        }
+        let seed = self.bind(from, source, true)?;
+        let (ignore, to) = (Ignore::default(), Root::open(into)?);
+        let how = CopyOptions { ignore: &ignore, owner: None, mode: None };
+        let from = Root::open(&seed)?.directory(Path::new(""));
+        let from = from.map_err(Error::errno(cannot("open", &seed)))?;
+        let stat = nix::sys::stat::fstat(&from).map_err(Error::errno(cannot("look at", &seed)))?;
+        if is_directory(&stat) {
+            Copier::new(&to, how).copy_contents(std::os::fd::AsFd::as_fd(&from), Path::new(""))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn write_script(script: &Script, work: &WorkDir) -> Result<PathBuf> {
+    let path = work.unique_path();
+    let written =
+        fs::write(&path, &script.content).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(SCRIPT_MODE)));
+    written.map_err(Error::io(cannot("write", &path)))?;
+    Ok(path)
+}
+
+/// Memory as a directory.
+fn mount_tmpfs(work: &WorkDir, size: Option<u64>, mode: u32) -> Result<PathBuf> {
+    let path = work.create_subdir()?;
+    let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
+    let options = format!("mode={mode:o}{size}");
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some(options.as_str()))
+        .map_err(Error::errno(cannot("mount memory on", &path)))?;
+    Ok(path)
+}
+
+fn set_owner(path: &Path, ids: Ids) -> Result<()> {
+    chown(path, Some(Uid::from_raw(ids.uid)), Some(Gid::from_raw(ids.gid)))
+        .map_err(Error::errno(cannot("give an owner to", path)))
+}
+
+/// Where a path of a root leads to, as the server sees it.
+fn host_path(root: &Path, source: &str, description: &str) -> Result<PathBuf> {
+    let opened = Root::open(root)?.open_in(&relative(source), OFlag::O_PATH);
+    let opened = opened.map_err(|_| Error::Invalid(format!("there is no {source} in {description}")))?;
+    let link = format!("/proc/self/fd/{}", opened.as_raw_fd());
+    fs::read_link(&link).map_err(Error::io("find what is to be mounted"))
+}
+
+fn poll_until_locked<T>(session: &BuildSession<'_>, attempt: impl Fn() -> Result<Option<T>>) -> Result<T> {
+    loop {
+        if let Some(held) = attempt()? {
+            return Ok(held);
+        }
+        session.check_cancelled()?;
+        std::thread::sleep(LOCK_POLL_INTERVAL);
+    }
+}

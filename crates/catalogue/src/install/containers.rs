@@ -1,0 +1,100 @@
+//! The parts of an app as containers, and as what is remembered of them.
+
+use super::{ConfiguredPart, Exposure, Installation};
+use api::{
+    Error, Name, Result, Span, Timestamp,
+    cluster::app::{AppRecord, PendingInstall},
+    spec::{
+        Condition, ContainerSpec, ContainerTemplate, HealthCheck, ImageRef, Mount, Offers, PodTemplate, Power, Restart,
+        StartDependency,
+    },
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// A database makes its tables at its first start, on a slow disk: until this is over a failed check is none.
+const HEALTH_START_PERIOD: Span = Span::seconds(300);
+
+impl Installation<'_> {
+    /// The containers of these parts, save those that stand already, each after those that it needs. An app keeps away from the server of its
+    /// database when there are several.
+    pub fn containers(
+        &self,
+        parts: &[ConfiguredPart],
+        existing: &BTreeSet<Name>,
+        multiple_servers: bool,
+    ) -> Result<Vec<ContainerSpec>> {
+        let new = parts.iter().filter(|one| !existing.contains(&one.part.container));
+        new.map(|one| self.container(one, multiple_servers)).collect()
+    }
+
+    fn container(&self, configured: &ConfiguredPart, multiple_servers: bool) -> Result<ContainerSpec> {
+        let name = configured.part.container.clone();
+        let main = name == *self.name;
+        let Exposure { publish, hosts, .. } = if main { self.exposure()? } else { Exposure::default() };
+        let server = self.pinned_server(&name, self.request.server.as_ref().filter(|_| main))?;
+        let needed = configured.part.database.iter().chain(configured.part.needs.values());
+        let after = needed.map(|name| StartDependency { name: name.clone(), is: Condition::Healthy }).collect();
+        Ok(ContainerSpec {
+            template: Arc::new(PodTemplate { publish, after, ..PodTemplate::new(template(configured)?) }),
+            // Where its data is, it must be.
+            avoid: configured.part.database.iter().filter(|_| multiple_servers && server.is_none()).cloned().collect(),
+            name,
+            server,
+            address: None,
+            hosts,
+            offers: Offers::default(),
+            power: Power::On,
+            restarts: 0,
+            grace: None,
+            remove_on_exit: false,
+            created: Timestamp(0),
+        })
+    }
+
+    /// The server that has a part's volumes, else the one asked for.
+    fn pinned_server(&self, name: &Name, requested: Option<&Name>) -> Result<Option<Name>> {
+        let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == *name));
+        let home = known.filter(|known| !known.volumes.is_empty()).and_then(|known| known.server.clone());
+        match (home, requested) {
+            (Some(home), Some(asked)) if home != *asked => {
+                Err(Error::conflict(format!("the data of {name} is on {home}, not on {asked}")).hint("leave --server out"))
+            }
+            (home, asked) => Ok(home.or_else(|| asked.cloned())),
+        }
+    }
+
+    /// What is to be remembered, while these containers are made.
+    pub fn record(&self, parts: &[ConfiguredPart], created: &[ContainerSpec]) -> AppRecord {
+        AppRecord {
+            name: self.name.clone(),
+            app: self.request.app.clone(),
+            generation: self.record.map_or(0, |record| record.generation) + 1,
+            url: self.url().map(str::to_owned),
+            parts: parts.iter().map(|one| one.record.clone()).collect(),
+            got: Timestamp(0),
+            making_until: None,
+            making: Some(PendingInstall {
+                containers: created.iter().map(|spec| spec.name.clone()).collect(),
+                first: self.record.is_none(),
+                timeout: self.request.timeout,
+            }),
+        }
+    }
+}
+
+/// What runs in the container of a part.
+fn template(configured: &ConfiguredPart) -> Result<ContainerTemplate> {
+    let instance = &configured.instance;
+    let volumes = configured.record.volumes.iter();
+    let mounts =
+        volumes.map(|(name, path)| Mount { source: name.clone(), target: path.clone(), read_only: false, ..Default::default() });
+    let image = ImageRef { name: configured.part.image(), digest: None };
+    Ok(ContainerTemplate {
+        command: instance.command.clone().filter(|command| !command.is_empty()),
+        env: instance.env.clone(),
+        mounts: mounts.collect(),
+        health: instance.check.clone().map(|probe| HealthCheck { start_period: HEALTH_START_PERIOD, ..HealthCheck::new(probe) }),
+        restart: Restart::Always,
+        ..ContainerTemplate::new(Name::parse("container", "main")?, image)
+    })
+}

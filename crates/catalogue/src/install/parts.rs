@@ -1,0 +1,123 @@
+//! What an app is made of: itself, its database, and what it needs beside it.
+
+use super::Installation;
+use crate::{
+    app::{App, Engine},
+    catalogue::Catalogue,
+    error::RequestError,
+};
+use api::{Error, Kind, Name, Result, cluster::app::AppRecord};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One container of an app.
+#[derive(Clone, Debug)]
+pub struct Part {
+    /// What it is called.
+    pub container: Name,
+    /// What it is.
+    pub app: App,
+    /// Made of packages.
+    pub packages: bool,
+    /// Whose database it is.
+    pub serves: Option<Name>,
+    /// The container of its own database.
+    pub database: Option<Name>,
+    /// The containers of what it needs, by app.
+    pub needs: BTreeMap<String, Name>,
+}
+
+impl Part {
+    fn new(app: &App, name: &Name) -> Self {
+        Self { container: name.clone(), app: app.clone(), packages: false, serves: None, database: None, needs: BTreeMap::new() }
+    }
+
+    /// The image that it is made of, by its name in the cluster.
+    pub fn image(&self) -> String {
+        match self.app.packages.as_ref().filter(|_| self.packages) {
+            Some(packages) => packages.image(&self.app.id),
+            None => self.app.image.clone(),
+        }
+    }
+}
+
+impl Installation<'_> {
+    /// The parts of the app, those that others need first, itself last.
+    pub fn parts(&self) -> Result<Vec<Part>> {
+        let app = self.app()?;
+        let mut collector = PartCollector { catalogue: self.catalogue, parts: Vec::new() };
+        collector.add(app, self.name, self.engine()?)?;
+        Ok(collector.parts)
+    }
+
+    /// Refuses when a container of one of the parts is there, save one that this app was given before. Gives those.
+    pub fn existing_containers(&self, parts: &[Part], exists: impl Fn(&Name) -> bool) -> Result<BTreeSet<Name>> {
+        let mut standing = BTreeSet::new();
+        for name in parts.iter().map(|part| &part.container).filter(|name| exists(name)) {
+            let own = self.record.is_some_and(|record| record.parts.iter().any(|known| known.container == *name));
+            if name == self.name {
+                let what =
+                    if own { format!("app {name} is there already") } else { format!("there is a container {name} already") };
+                return Err(Error::new(Kind::Conflict, what)
+                    .hint(format!("remove it first: roost rm -f {name}, or get it under another name")));
+            }
+            if !own {
+                return Err(Error::conflict(format!("there is a container {name} already, which its part would be called"))
+                    .hint("get the app under another name"));
+            }
+            standing.insert(name.clone());
+        }
+        Ok(standing)
+    }
+}
+
+struct PartCollector<'a> {
+    catalogue: &'a Catalogue,
+    parts: Vec<Part>,
+}
+
+impl PartCollector<'_> {
+    fn add(&mut self, app: &App, name: &Name, requested: Option<Engine>) -> Result<()> {
+        let database = match choose_engine(app, requested)? {
+            None => None,
+            Some(engine) => {
+                let missing = || Error::failed(format!("no app of the store is a {engine} database"));
+                let server = self.catalogue.database_provider(engine).ok_or_else(missing)?;
+                let container = part_name(name, "db")?;
+                self.parts.push(Part { serves: Some(name.clone()), ..Part::new(server, &container) });
+                Some(container)
+            }
+        };
+        let mut needs = BTreeMap::new();
+        for need in &app.needs {
+            let container = part_name(name, need)?;
+            self.add(self.catalogue.find(need)?, &container, None)?;
+            needs.insert(need.clone(), container);
+        }
+        self.parts.push(Part { database, needs, ..Part::new(app, name) });
+        Ok(())
+    }
+}
+
+fn part_name(name: &Name, suffix: &str) -> Result<Name> {
+    Name::parse("container", &format!("{name}-{suffix}"))
+}
+
+/// The database it gets: the one asked for, else the first it can use; none when it does without.
+fn choose_engine(app: &App, requested: Option<Engine>) -> Result<Option<Engine>> {
+    let possible = app.database.as_ref().map(|database| database.engines.as_slice()).unwrap_or_default();
+    match (requested, &app.database) {
+        (Some(engine), _) if !possible.contains(&engine) => {
+            Err(RequestError::WrongEngine { app: app.id.clone(), engine, possible: possible.to_vec() }.into())
+        }
+        (Some(engine), _) => Ok(Some(engine)),
+        (None, Some(database)) if !database.optional => Ok(possible.first().copied()),
+        (None, _) => Ok(None),
+    }
+}
+
+/// The kind of database that a remembered app was given.
+pub fn recorded_engine(catalogue: &Catalogue, record: &AppRecord) -> Option<Engine> {
+    let container = part_name(&record.name, "db").ok()?;
+    let part = record.parts.iter().find(|part| part.container == container)?;
+    catalogue.get(&part.app)?.provider.as_ref().map(|provider| provider.engine)
+}

@@ -1,0 +1,162 @@
+//! What each part of an app is told: what is given and remembered stands, what is missing is generated.
+
+use super::{Installation, Part};
+use crate::{
+    app::{App, DatabaseProvider, Source},
+    error::RequestError,
+    instance::{
+        Instance, instantiate,
+        request::{DatabaseAccess, Request},
+    },
+};
+use api::{Error, Name, Result, cluster::app::AppPart};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Characters of a generated password of a database.
+const PASSWORD_LENGTH: usize = 24;
+/// Longest name of a user that every database takes (MySQL's limit).
+const MAX_USER_NAME_CHARS: usize = 32;
+
+/// Gives so many random letters and digits.
+pub type SecretGenerator<'a> = &'a mut dyn FnMut(usize) -> String;
+
+/// A part with all that it is told, and what is to be remembered of that.
+pub struct ConfiguredPart {
+    /// The part.
+    pub part: Part,
+    /// What is run.
+    pub instance: Instance,
+    /// What makes the same again.
+    pub record: AppPart,
+    /// Settings that were generated just now.
+    pub generated: BTreeSet<String>,
+}
+
+impl ConfiguredPart {
+    /// Passwords that were made just now.
+    pub fn generated_secrets(&self) -> BTreeMap<String, String> {
+        self.generated.iter().filter_map(|name| Some((name.clone(), self.instance.env.get(name)?.clone()))).collect()
+    }
+}
+
+impl Installation<'_> {
+    /// Tells each part what it has to know. What is missing is generated.
+    pub fn resolve_settings(&self, parts: Vec<Part>, secrets: SecretGenerator<'_>) -> Result<Vec<ConfiguredPart>> {
+        let mut accesses = BTreeMap::new();
+        let mut out = Vec::new();
+        for part in parts {
+            let configured = self.resolve_part(part, &accesses, secrets)?;
+            if let Some(provider) = configured.part.app.provider.as_ref().filter(|_| configured.part.serves.is_some()) {
+                let host = self.host(&configured.part.container);
+                accesses.insert(configured.part.container.clone(), database_access(provider, host, &configured.instance));
+            }
+            out.push(configured);
+        }
+        Ok(out)
+    }
+
+    fn resolve_part(
+        &self,
+        part: Part,
+        accesses: &BTreeMap<Name, DatabaseAccess>,
+        secrets: SecretGenerator<'_>,
+    ) -> Result<ConfiguredPart> {
+        let before = self.record.and_then(|record| record.parts.iter().find(|known| known.container == part.container));
+        let main = part.container == *self.name;
+        let app = if part.packages { part.app.packaged().unwrap_or_else(|| part.app.clone()) } else { part.app.clone() };
+        let mut settings = stored_settings(&app, before);
+        if main {
+            settings.extend(self.request.settings.clone());
+        }
+        if let (Some(user), Some(provider)) = (&part.serves, &app.provider) {
+            add_database_credentials(provider, user, &mut settings, secrets);
+        }
+        let known: BTreeSet<String> = settings.keys().cloned().collect();
+        let request = Request {
+            name: part.container.to_string(),
+            url: self.url().filter(|_| main).map(str::to_owned),
+            settings,
+            database: part.database.as_ref().and_then(|container| accesses.get(container).cloned()),
+            needs: part.needs.iter().map(|(app, container)| (app.clone(), self.host(container))).collect(),
+        };
+        let instance = instantiate(&app, &request, secrets).map_err(|why| part_error(why, &part, main))?;
+        let generated = instance.env.keys().filter(|name| !known.contains(*name) && is_generated(&app, name)).cloned().collect();
+        let kept = |name: &str| known.contains(name) || is_generated(&app, name);
+        let server = before.and_then(|before| before.server.clone());
+        let remembered = AppPart { server, ..part_record(&part, &instance, kept) };
+        Ok(ConfiguredPart { part, instance, record: remembered, generated })
+    }
+
+    /// The name by which others reach a container.
+    fn host(&self, container: &Name) -> String {
+        format!("{container}.{}", self.domain)
+    }
+}
+
+/// What is wrong with a part that nobody typed is not answered by repeating the command with another flag.
+fn part_error(problem: RequestError, part: &Part, is_main: bool) -> Error {
+    let error = Error::from(problem);
+    if is_main { error } else { Error { hint: None, ..error }.detail(format!("it would be {}", part.container)) }
+}
+
+fn is_generated(app: &App, setting: &str) -> bool {
+    app.settings.get(setting).is_some_and(|setting| matches!(setting.source, Source::Secret { .. }))
+}
+
+/// Values of before, of settings that the app still has.
+fn stored_settings(app: &App, before: Option<&AppPart>) -> BTreeMap<String, String> {
+    let all = before.into_iter().flat_map(|part| part.settings.iter().chain(&part.secrets));
+    all.filter(|(name, _)| app.settings.contains_key(*name)).map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// Has a database made with a user of its own for whoever it is for.
+fn add_database_credentials(
+    provider: &DatabaseProvider,
+    user: &Name,
+    settings: &mut BTreeMap<String, String>,
+    secrets: SecretGenerator<'_>,
+) {
+    // Underscores need no quotes in SQL.
+    let name: String = user.as_str().replace('-', "_").chars().take(MAX_USER_NAME_CHARS).collect();
+    for setting in provider.database.iter().chain(&provider.user) {
+        settings.entry(setting.clone()).or_insert_with(|| name.clone());
+    }
+    if let Some(setting) = &provider.password {
+        settings.entry(setting.clone()).or_insert_with(|| secrets(PASSWORD_LENGTH));
+    }
+}
+
+/// How a database is reached, from what it was told.
+fn database_access(provider: &DatabaseProvider, host: String, instance: &Instance) -> DatabaseAccess {
+    let value_of =
+        |setting: &Option<String>| setting.as_ref().and_then(|setting| instance.env.get(setting)).cloned().unwrap_or_default();
+    DatabaseAccess {
+        engine: provider.engine,
+        host,
+        port: provider.port,
+        name: value_of(&provider.database),
+        user: value_of(&provider.user),
+        password: value_of(&provider.password),
+    }
+}
+
+/// The part with the settings that are kept.
+fn part_record(part: &Part, instance: &Instance, should_store: impl Fn(&str) -> bool) -> AppPart {
+    let kept = instance.env.iter().filter(|(name, _)| should_store(name));
+    let (secret, open): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        kept.map(|(name, value)| (name.clone(), value.clone())).partition(|(name, _)| instance.secrets.contains(name));
+    AppPart {
+        container: part.container.clone(),
+        app: part.app.id.clone(),
+        packages: part.packages,
+        server: None,
+        volumes: instance.volumes.iter().map(|path| (volume_name(&part.container, path), path.clone())).collect(),
+        settings: open,
+        secrets: secret,
+    }
+}
+
+/// The name of a volume: the container's, and where it is inside, with dots, which no container's name has.
+fn volume_name(container: &Name, path: &str) -> String {
+    format!("{container}{}", path.replace(|c: char| !(c.is_ascii_alphanumeric() || "._-".contains(c)), "."))
+}

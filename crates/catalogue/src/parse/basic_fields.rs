@@ -1,0 +1,183 @@
+//! Fields that stand for themselves: home, image, ports, volumes, command.
+
+use crate::{
+    app::{App, Check, Port},
+    parse::table_reader::{ErrorCollector, TableReader},
+};
+use api::spec::{PortRange, Protocol, limits};
+use std::collections::BTreeSet;
+
+/// Most volumes of one app.
+const MAX_VOLUMES: usize = 32;
+
+/// Its web site.
+pub fn parse_home(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
+    let home = fields.required_line("home", "its web site", out);
+    let rest = home.strip_prefix("https://").or_else(|| home.strip_prefix("http://"));
+    let site = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/') && !home.contains(char::is_whitespace));
+    if !home.is_empty() && !site {
+        out.add("home", format!("home {home:?} is not an address: begin with https:// or http://"));
+    }
+    home
+}
+
+/// Its image, which must say which version.
+pub fn parse_image(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
+    let image = fields.required_line("image", "where it is fetched from, with a tag", out);
+    if image.is_empty() {
+        return image;
+    }
+    match api::image::normalise(&image) {
+        Err(error) => out.add("image", format!("image: {}", error.message)),
+        Ok(normal) if normal != image => {
+            out.add("image", format!("image {image:?} has no tag: say which version, as in {image}:1"))
+        }
+        Ok(_) => {}
+    }
+    image
+}
+
+/// The port that answers HTTP.
+pub fn parse_web_port(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<u16> {
+    let path = fields.path("web");
+    let number = fields.number("web", out)?;
+    let port = parse_port(&number.to_string());
+    if port.is_none() {
+        out.add(path, invalid_port_message(&number.to_string()));
+    }
+    port
+}
+
+/// Every port.
+pub fn parse_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<Port> {
+    parse_optional_ports(fields, out).unwrap_or_default()
+}
+
+/// Every port, if any are written down.
+pub fn parse_optional_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<Port>> {
+    let path = fields.path("ports");
+    let texts = fields.texts("ports", out)?;
+    if texts.len() > limits::PORTS_PER_POD {
+        out.add(&path, format!("there are {} ports: at most {}", texts.len(), limits::PORTS_PER_POD));
+    }
+    let mut ports = Vec::new();
+    for (index, text) in texts.into_iter().enumerate() {
+        let field = format!("{path}.{index}");
+        let (number, protocol) = match text.split_once('/') {
+            None | Some((_, "tcp")) => (text.strip_suffix("/tcp").unwrap_or(&text), Protocol::Tcp),
+            Some((number, "udp")) => (number, Protocol::Udp),
+            Some((_, other)) => {
+                out.add(field, format!("port {text} has the protocol {other:?}: write /udp, or nothing for TCP"));
+                continue;
+            }
+        };
+        match parse_port(number).map(|number| Port { number, protocol }) {
+            None => out.add(field, invalid_port_message(number)),
+            Some(port) if ports.contains(&port) => out.add(field, format!("port {port} is listed twice: once is enough")),
+            Some(port) => ports.push(port),
+        }
+    }
+    Some(ports)
+}
+
+/// The port ranges that are always published.
+pub fn parse_publish(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<PortRange> {
+    let path = fields.path("publish");
+    let mut ranges: Vec<PortRange> = Vec::new();
+    for (index, text) in fields.texts("publish", out).unwrap_or_default().into_iter().enumerate() {
+        let field = format!("{path}.{index}");
+        match parse_port_range(&text) {
+            None => out.add(field, format!("{text:?} is not a range of ports: write it as in 49152-65535/udp")),
+            Some(range) if ranges.iter().any(|other| other.overlap(range).is_some()) => {
+                out.add(field, format!("{} overlaps an earlier one: list each port once", range.describe()));
+            }
+            Some(range) => ranges.push(range),
+        }
+    }
+    ranges
+}
+
+fn parse_port_range(text: &str) -> Option<PortRange> {
+    let tcp = (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp);
+    let (span, protocol) = text.strip_suffix("/udp").map_or(tcp, |span| (span, Protocol::Udp));
+    let (first, last) = span.split_once('-')?;
+    let (first, last) = (parse_port(first)?, parse_port(last)?);
+    (first < last).then_some(PortRange { first, last, protocol })
+}
+
+/// Directories that must outlive a container.
+pub fn parse_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<String> {
+    parse_optional_volumes(fields, out).unwrap_or_default()
+}
+
+/// The same, if any are written down.
+pub fn parse_optional_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<String>> {
+    let path = fields.path("volumes");
+    let volumes = fields.texts("volumes", out)?;
+    if volumes.len() > MAX_VOLUMES {
+        out.add(&path, format!("there are {} volumes: at most {MAX_VOLUMES}", volumes.len()));
+    }
+    let mut known = BTreeSet::new();
+    for (index, volume) in volumes.iter().enumerate() {
+        let field = format!("{path}.{index}");
+        if !is_path(volume) {
+            out.add(field, format!("volume {volume:?} is not a directory below /: begin with /, without . and .."));
+        } else if !known.insert(volume) {
+            out.add(field, format!("volume {volume} is listed twice: once is enough"));
+        }
+    }
+    Some(volumes)
+}
+
+/// Absolute, below the root, each part a name, no slash at the end.
+pub fn is_path(text: &str) -> bool {
+    let part = |part: &str| !matches!(part, "" | "." | "..") && !part.chars().any(char::is_control);
+    text.strip_prefix('/').is_some_and(|below| below.split('/').all(part))
+}
+
+/// Program and arguments, if they are given.
+pub fn parse_command(fields: &mut TableReader, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
+    let words = fields.texts(name, out)?;
+    let path = fields.path(name);
+    if words.first().is_none_or(String::is_empty) {
+        out.add(&path, format!("{path} is empty: leave it out, or write the program and its arguments"));
+    }
+    if words.iter().any(|word| word.contains("${")) {
+        out.add(&path, format!("{path} has a ${{ in it: only values of settings are filled in"));
+    }
+    Some(words)
+}
+
+/// A port from its digits.
+pub fn parse_port(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|port| *port != 0)
+}
+
+/// Why a port is none.
+pub fn invalid_port_message(text: &str) -> String {
+    format!("port {text} is not a port: 1 to 65535")
+}
+
+/// Complains when the web port, or the one that is checked, is not among its TCP ports, or is not there.
+///
+/// `inside` is what the fields' names begin with.
+pub fn validate_ports(prefix: &str, app: &App, out: &mut ErrorCollector) {
+    let checked = match app.check {
+        // 0 has been complained about.
+        Some(Check::Tcp(port)) if port != 0 => Some(port),
+        _ => None,
+    };
+    for (field, number) in [("web", app.web), ("check.tcp", checked)] {
+        let listed = |number| app.ports.contains(&Port { number, protocol: Protocol::Tcp });
+        if let Some(number) = number
+            && !listed(number)
+        {
+            let field = format!("{prefix}{field}");
+            out.add(&field, format!("{field} is port {number}, which it does not listen on: add \"{number}\" to ports"));
+        }
+    }
+    if matches!(app.check, Some(Check::Http(_))) && app.web.is_none() {
+        let field = format!("{prefix}check.http");
+        out.add(&field, format!("{field} asks the web port, and there is none: set web"));
+    }
+}

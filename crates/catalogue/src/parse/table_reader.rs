@@ -1,0 +1,165 @@
+//! Fields of a table, taken out one by one, so that everything that is wrong is found in one reading.
+
+use crate::{
+    error::{ValidationError, ValidationErrors},
+    parse::field_line::find_field_line,
+    word_list::join_and,
+};
+use api::error::{sanitise_message, suggest};
+use toml::{Table, Value};
+
+/// What is wrong with a file, as it is found.
+pub struct ErrorCollector {
+    file: String,
+    errors: Vec<ValidationError>,
+}
+
+impl ErrorCollector {
+    /// None yet.
+    pub fn new(file: String) -> Self {
+        Self { file, errors: Vec::new() }
+    }
+
+    /// One more.
+    pub fn add(&mut self, field: impl Into<String>, message: impl Into<String>) {
+        self.errors.push(ValidationError {
+            file: self.file.clone(),
+            line: 0,
+            field: field.into(),
+            says: sanitise_message(message),
+        });
+    }
+
+    /// Says of each complaint in which line of the text its field stands.
+    pub fn set_line_numbers(&mut self, text: &str) {
+        for error in &mut self.errors {
+            error.line = find_field_line(text, &error.field);
+        }
+    }
+
+    /// What has been found, as the reason of a refusal.
+    pub fn into_errors(self) -> ValidationErrors {
+        ValidationErrors(self.errors)
+    }
+
+    /// The value, if there is nothing to complain about.
+    pub fn into_result<T>(self, value: T) -> Result<T, ValidationErrors> {
+        if self.errors.is_empty() { Ok(value) } else { Err(self.into_errors()) }
+    }
+}
+
+/// A table whose fields are being taken out.
+pub struct TableReader {
+    /// What its fields' names begin with: nothing, `database.`, `settings.TOKEN.`.
+    prefix: String,
+    table: Table,
+    known_fields: Vec<&'static str>,
+}
+
+impl TableReader {
+    /// All fields of a table.
+    pub fn new(prefix: impl Into<String>, table: Table) -> Self {
+        Self { prefix: prefix.into(), table, known_fields: Vec::new() }
+    }
+
+    /// The full name of a field.
+    pub fn path(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// One line of text that must be there; empty when it is not.
+    pub fn required_line(&mut self, name: &'static str, what: &str, out: &mut ErrorCollector) -> String {
+        let path = self.path(name);
+        if !self.table.contains_key(name) {
+            self.known_fields.push(name);
+            out.add(&path, format!("{path} is missing: {what}"));
+            return String::new();
+        }
+        self.optional_line(name, out).unwrap_or_default()
+    }
+
+    /// One line of text, if it is there.
+    pub fn optional_line(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
+        let path = self.path(name);
+        let text = self.text(name, out)?;
+        if text.trim().is_empty() || text.chars().any(char::is_control) {
+            out.add(&path, format!("{path} is not one line of text"));
+        }
+        Some(text)
+    }
+
+    /// A text, if it is there.
+    pub fn text(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
+        self.read_field(name, "a text, in quotes", out, |value| match value {
+            Value::String(text) => Some(text),
+            _ => None,
+        })
+    }
+
+    /// Texts; none when the field is not there.
+    pub fn texts(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
+        self.read_field(name, "texts, as in [\"a\", \"b\"]", out, |value| {
+            let Value::Array(values) = value else { return None };
+            values.into_iter().map(|value| value.as_str().map(str::to_owned)).collect()
+        })
+    }
+
+    /// True or false; false when the field is not there.
+    pub fn flag(&mut self, name: &'static str, out: &mut ErrorCollector) -> bool {
+        self.read_field(name, "true or false", out, |value| value.as_bool()).unwrap_or_default()
+    }
+
+    /// A whole number, if it is there.
+    pub fn number(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<i64> {
+        self.read_field(name, "a whole number", out, |value| value.as_integer())
+    }
+
+    /// A table, if it is there.
+    pub fn table(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Table> {
+        let wanted = format!("a table, below [{}]", self.path(name));
+        self.read_field(name, &wanted, out, |value| match value {
+            Value::Table(table) => Some(table),
+            _ => None,
+        })
+    }
+
+    /// Tables; none when the field is not there.
+    pub fn tables(&mut self, name: &'static str, out: &mut ErrorCollector) -> Vec<Table> {
+        let wanted = format!("tables, each below [[{}]]", self.path(name));
+        let tables = self.read_field(name, &wanted, out, |value| {
+            let Value::Array(values) = value else { return None };
+            values.into_iter().map(|value| value.as_table().cloned()).collect::<Option<Vec<Table>>>()
+        });
+        tables.unwrap_or_default()
+    }
+
+    /// Complains about what is left.
+    pub fn finish(self, out: &mut ErrorCollector) {
+        for name in self.table.keys() {
+            let path = self.path(name);
+            let meant = match suggest::nearest(name, self.known_fields.iter().copied()) {
+                Some(near) => format!("did you mean {near}?"),
+                None => format!("known are {}", join_and(&self.known_fields)),
+            };
+            out.add(&path, format!("there is no field {path}: {meant}"));
+        }
+    }
+
+    fn read_field<T>(
+        &mut self,
+        name: &'static str,
+        wanted: &str,
+        out: &mut ErrorCollector,
+        read: impl FnOnce(Value) -> Option<T>,
+    ) -> Option<T> {
+        self.known_fields.push(name);
+        let value = self.table.remove(name)?;
+        let kind = value.type_str();
+        let taken = read(value);
+        if taken.is_none() {
+            let path = self.path(name);
+            out.add(&path, format!("{path} cannot be this {kind}: write {wanted}"));
+        }
+        taken
+    }
+}

@@ -1,0 +1,58 @@
+//! Which cluster is meant: the socket or context given, the current context, this server's, or the one sandbox on this machine.
+
+use crate::{client::contexts, parser::flags::Global};
+use api::{Error, Kind, Name, Result, path};
+use std::path::{Path, PathBuf};
+use wire::client::Client;
+
+/// Environment variable with the socket of the cluster to talk to. Empty means none.
+const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
+
+/// The client to the cluster.
+pub fn client(global: &Global) -> Result<Client> {
+    match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
+        Some(link) => Client::from_link(link),
+        None => Ok(Client::unix(socket(global)?)),
+    }
+}
+
+/// The context that is meant, if one is. Flags come before variables, and a socket before a context.
+pub fn selected_context(global: &Global) -> Result<Option<Name>> {
+    if global.context.is_some() || explicit_socket(global).is_some() { Ok(global.context.clone()) } else { contexts::current() }
+}
+
+fn explicit_socket(global: &Global) -> Option<PathBuf> {
+    global.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from))
+}
+
+fn socket(global: &Global) -> Result<PathBuf> {
+    if let Some(path) = explicit_socket(global) {
+        return Ok(path);
+    }
+    let own = PathBuf::from(path::SOCKET);
+    if own.exists() {
+        return Ok(own);
+    }
+    let mut sandboxes = sandbox_sockets(Path::new(path::SANDBOX_DIR));
+    match sandboxes.len() {
+        0 => Err(Error::new(Kind::Unreachable, "Roost does not run on this machine")
+            .hint("start it: roost up -d, join a cluster: roost join <token>, or try it: roost sandbox up")),
+        1 => Ok(sandboxes.remove(0)),
+        n => match sandboxes.iter().position(|path| path.to_string_lossy().contains("/default/")) {
+            Some(default) => Ok(sandboxes.remove(default)),
+            None => Err(Error::usage(format!(
+                "{n} sandboxes run on this machine: say which with --socket <path>, or in {SOCKET_VARIABLE}"
+            ))
+            .detail(sandboxes.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" "))),
+        },
+    }
+}
+
+/// The first server's socket of each sandbox.
+fn sandbox_sockets(base: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(base) else { return Vec::new() };
+    let sockets = entries.flatten().map(|entry| entry.path().join("s1/run/roost/api.sock"));
+    let mut found: Vec<_> = sockets.filter(|path| path.exists()).collect();
+    found.sort();
+    found
+}

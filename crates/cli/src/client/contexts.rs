@@ -1,0 +1,98 @@
+//! Saved contexts: one file with a link for each, and one that names the current context.
+//!
+//! Every change renames or removes one file, so commands that run at once need no lock, and reading needs no writable folder.
+
+use api::{Error, Name, Result, cluster::access::Link};
+use std::{
+    env, fs,
+    io::{self, ErrorKind, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+/// The context that is always there: this server, or the sandbox on this machine.
+pub const LOCAL: &str = "local";
+/// Names the context of one shell.
+const CONTEXT_VARIABLE: &str = "ROOST_CONTEXT";
+/// No context has a dot in its name.
+const CURRENT_FILE: &str = ".current";
+
+fn path(file: &str) -> Result<PathBuf> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let config = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+    let config = config.ok_or_else(|| Error::usage("contexts have no place: set HOME or XDG_CONFIG_HOME"))?;
+    Ok(config.join("roost/contexts").join(file))
+}
+
+fn io_error(verb: &str, path: &Path, error: &io::Error) -> Error {
+    Error::failed(format!("cannot {verb} {}: {error}", path.display()))
+}
+
+fn read(file: &str) -> Result<Option<String>> {
+    let Some(path) = path(file).ok().filter(|path| path.exists()) else { return Ok(None) };
+    crate::input::text(&path).map(Some)
+}
+
+/// Only the owner can read the file, and it appears whole.
+fn write(file: &str, line: &str) -> Result<()> {
+    let (folder, path) = (path("")?, path(file)?);
+    let written = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).and_then(|()| {
+        let mut fresh = tempfile::NamedTempFile::new_in(&folder)?;
+        writeln!(fresh, "{line}")?;
+        fresh.as_file().sync_all()?;
+        fresh.persist(&path).map(drop).map_err(Into::into)
+    });
+    written.map_err(|error| io_error("write", &path, &error))
+}
+
+/// The names of all saved contexts, sorted.
+pub fn names() -> Result<Vec<Name>> {
+    let folder = path("")?;
+    let mut names: Vec<Name> = match fs::read_dir(&folder) {
+        Ok(entries) => entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect(),
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(io_error("read", &folder, &error)),
+    };
+    names.sort();
+    Ok(names)
+}
+
+/// The error for a context that is not saved.
+pub fn not_found_error(name: &Name) -> Error {
+    Error::not_found(format!("no context {name}")).hint("see: roost context list")
+}
+
+/// The link of a context. The local one has none.
+pub fn link(name: &Name) -> Result<Option<Link>> {
+    if name.as_str() == LOCAL {
+        return Ok(None);
+    }
+    let damaged = |_| Error::failed(format!("the file of context {name} is damaged")).hint("add the context again");
+    read(name.as_str())?.ok_or_else(|| not_found_error(name))?.parse().map(Some).map_err(damaged)
+}
+
+/// Saves a context, or replaces it.
+pub fn save(name: &Name, link: &Link) -> Result<()> {
+    write(name.as_str(), &link.reveal())
+}
+
+/// Removes a context. If it was the current one, none is afterwards.
+pub fn remove(name: &Name) -> Result<()> {
+    let is_current = read(CURRENT_FILE)?.is_some_and(|current| current.trim() == name.as_str());
+    is_current.then_some(CURRENT_FILE).into_iter().chain([name.as_str()]).try_for_each(|file| {
+        let path = path(file)?;
+        fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))
+    })
+}
+
+/// The context that the environment names, else the one that was chosen.
+pub fn current() -> Result<Option<Name>> {
+    let named = env::var(CONTEXT_VARIABLE).ok().filter(|name| !name.is_empty());
+    let name = if named.is_some() { named } else { read(CURRENT_FILE)? };
+    name.map(|name| Name::parse("context", name.trim())).transpose()
+}
+
+/// Makes a context the current one.
+pub fn set_current(name: &Name) -> Result<()> {
+    write(CURRENT_FILE, name.as_str())
+}

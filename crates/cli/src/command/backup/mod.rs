@@ -1,0 +1,121 @@
+//! Backups: schedules that save data to a restic repository, and prove that it can be restored.
+
+mod args;
+mod list;
+mod wait;
+
+pub use args::{Command, RecoveryArgs};
+
+use crate::{
+    client::change::{Route, apply_change, send_dry_run},
+    output::{self, message},
+    resource::{self, ResourceRef},
+};
+use api::{
+    Error, Name, Result,
+    backup::{BackupRestore, Status, Subject},
+    path,
+    resource::{Backup, Kind, Resource as _},
+    view::{ChangeSummary, VolumeView},
+};
+use args::{AddArgs, OperationArgs, RestoreArgs, SetArgs};
+use http::Method;
+use serde::de::IgnoredAny;
+use wire::client::Client;
+
+/// Runs a command about backups.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::Set(args) => set(client, args).await,
+        Command::List(args) => list::list_backups(client, &args).await,
+        Command::Show(args) => resource::show(client, Kind::Backup, &args).await,
+        Command::Points { name, output } => {
+            let args = output::ListArgs { output, ..Default::default() };
+            output::list(client.get(&action_path(&name, "points")).await?, list::POINT_COLUMNS, &args).map(|()| 0)
+        }
+        Command::Run(args) => run_operation(client, &args, "run", &()).await,
+        Command::Prove(args) => run_operation(client, &args, "prove", &()).await,
+        Command::Restore(RestoreArgs { work: args, point, only, from, beside, server, replace, keep_volumes, path, to }) => {
+            let request = BackupRestore { point, only, from, name: beside, server, replace, keep_volumes, path, to };
+            run_operation(client, &args, "restore", &request).await
+        }
+        Command::Cancel { name, change: args } => {
+            apply_change(client, Route::post(&action_path(&name, "cancel")), &(), args.dry_run).await
+        }
+        Command::Release { name, change: args } => release(client, &name, args.dry_run).await,
+        Command::Delete(args) => resource::delete(client, Kind::Backup, &args).await,
+    }
+}
+
+fn action_path(name: &Name, verb: &str) -> String {
+    format!("{}/{verb}", resource::resource_path(Kind::Backup, name))
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let subject = resolve_subject(client, &args.subject).await?;
+    let name = args.name.map_or_else(|| Name::parse("backup", &api::primitives::name::host_label(subject.name())), Ok)?;
+    let mut spec = Backup { paused: args.paused, ..Backup::new(subject, args.to) };
+    args.settings.apply(&mut spec);
+    api::spec::validate::check(spec.validate())?;
+    args.keys.read(&spec.to)?.or_prompt(true).await?.apply(&mut spec);
+    let code = resource::add(client, ResourceRef { kind: Kind::Backup, name: &name }, &spec, &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    message::done(&format!("added backup {name}; keep its passphrase outside the cluster"));
+    if args.detach || args.paused { Ok(0) } else { wait::wait_and_report(client, &name, &Status::default(), true).await }
+}
+
+/// A bare name means the database, container or volume that has it. It means a job only if none of those has it.
+async fn resolve_subject(client: &Client, text: &str) -> Result<Subject> {
+    if text.contains('/') || text == "cluster" {
+        return text.parse();
+    }
+    let is_volume = client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == text);
+    let exists = async |list: &str| client.get::<IgnoredAny>(&format!("{list}/{text}")).await.is_ok();
+    let other = match Name::parse("container", text) {
+        Ok(name) if exists(&path::resources(Kind::Db)).await => Some(Subject::Db(name)),
+        Ok(name) if exists(path::CONTAINERS).await => Some(Subject::Container(name)),
+        Ok(name) if !is_volume && exists(path::JOBS).await => Some(Subject::Job(name)),
+        _ => None,
+    };
+    match (other, is_volume) {
+        (Some(other), true) => Err(Error::usage(format!("{text} is ambiguous: write {other} or volume/{text}"))),
+        (Some(other), false) => Ok(other),
+        (None, true) => Ok(Subject::Volume(text.to_owned())),
+        (None, false) => Err(Error::not_found(format!("no volume, container or database {text:?}, and no job"))),
+    }
+}
+
+async fn set(client: &Client, args: SetArgs) -> Result<u8> {
+    let (_, known) = resource::get::<Backup>(client, Kind::Backup, &args.name).await?;
+    let keys = args.keys.read(&known.to)?;
+    let edit = |spec: &mut Backup| {
+        args.settings.apply(spec);
+        keys.apply(spec);
+        spec.paused = args.pause || spec.paused && !args.resume;
+        Ok(())
+    };
+    resource::edit(client, ResourceRef { kind: Kind::Backup, name: &args.name }, edit, &args.change).await
+}
+
+async fn release(client: &Client, name: &Name, dry_run: bool) -> Result<u8> {
+    let path = action_path(name, "release");
+    if dry_run {
+        return send_dry_run(client, Route::post(&path), &()).await;
+    }
+    let changed: ChangeSummary = client.send(Method::POST, &path, &()).await?;
+    changed.summary.iter().for_each(|line| if changed.unchanged { message::note(line) } else { message::done(line) });
+    Ok(0)
+}
+
+async fn run_operation(client: &Client, args: &OperationArgs, verb: &str, body: &(impl serde::Serialize + Sync)) -> Result<u8> {
+    let path = action_path(&args.name, verb);
+    if args.change.dry_run {
+        return send_dry_run(client, Route::post(&path), body).await;
+    }
+    let before = wait::fetch_view(client, &args.name).await?.status;
+    client.send::<_, ChangeSummary>(Method::POST, &path, body).await?;
+    if args.detach { Ok(0) } else { wait::wait_and_report(client, &args.name, &before, false).await }
+}

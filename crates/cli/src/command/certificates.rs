@@ -1,0 +1,215 @@
+//! Flags that give a site or a load balancer a certificate, and the list of certificates.
+
+use crate::{
+    managed_service::{self, POLL_INTERVAL},
+    output::{self, Column, ListArgs, column, message, or_dash},
+    progress,
+};
+use api::{
+    Error, Result, path,
+    resource::{
+        Acme, Lb, Tls,
+        frontend::https::{CertificateView, ExternalAccount, LETS_ENCRYPT},
+    },
+};
+use clap::Args;
+use std::{sync::OnceLock, time::Duration};
+use wire::{
+    certificates::site::{self, CertificateFile},
+    client::Client,
+};
+
+/// Longest wait for a CA.
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(180);
+
+#[derive(Args, Clone)]
+pub struct HttpsArgs {
+    /// File with the certificate and its intermediates in any order, and perhaps its key; or several files, as in site.crt,ca.crt
+    #[arg(short, long, value_name = "FILE")]
+    pub certificate: Option<String>,
+    /// File with the certificate's key. Default: the key in the certificate's file, else the one in use
+    #[arg(short, long, value_name = "FILE", requires = "certificate")]
+    pub key: Option<String>,
+    /// Make a self-signed certificate, which browsers warn of
+    #[arg(short, long, conflicts_with = "certificate")]
+    pub self_signed: bool,
+    /// Get and renew a certificate by ACME, with this e-mail address. You agree to the terms of the CA
+    #[arg(long, value_name = "EMAIL")]
+    pub acme: Option<String>,
+    #[command(flatten)]
+    pub ca: AcmeArgs,
+}
+
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct AcmeArgs {
+    /// The ACME directory. Default: Let's Encrypt
+    #[arg(long, value_name = "URL")]
+    pub acme_url: Option<String>,
+    /// File with the root that the directory's own HTTPS is verified with, for a private CA
+    #[arg(long, value_name = "FILE")]
+    pub acme_ca: Option<String>,
+    /// Prove the name by DNS: delegate _acme-challenge.HOST to the manager's server with an NS record
+    #[arg(long)]
+    pub acme_dns: bool,
+    /// The key identifier of an external account binding, for a CA that requires one
+    #[arg(long, value_name = "ID", requires = "acme_eab_key_file", allow_hyphen_values = true)]
+    pub acme_eab_kid: Option<String>,
+    /// File with the HMAC key of that binding; - is standard input. The key is stored encrypted
+    #[arg(long, value_name = "FILE", requires = "acme_eab_kid")]
+    pub acme_eab_key_file: Option<String>,
+    /// The content of the key file. A change that conflicts is built again, and a pipe can be read only once.
+    #[arg(skip)]
+    eab_key: OnceLock<String>,
+}
+
+impl AcmeArgs {
+    /// How a certificate is ordered for this e-mail address; None without one.
+    pub fn to_acme(&self, email: Option<&str>) -> Result<Option<Acme>> {
+        let Some(email) = email else {
+            return if *self == Self::default() {
+                Ok(None)
+            } else {
+                Err(Error::usage("ACME needs an e-mail address: add --acme you@example.org"))
+            };
+        };
+        Ok(Some(Acme {
+            email: email.to_owned(),
+            url: self.acme_url.clone().unwrap_or_else(|| LETS_ENCRYPT.to_owned()),
+            ca: self.acme_ca.as_deref().map(read_certificates).transpose()?.map(Into::into),
+            dns: self.acme_dns,
+            attempt: base::env::now_millis(),
+            eab: self.external_account()?,
+        }))
+    }
+
+    fn external_account(&self) -> Result<Option<ExternalAccount>> {
+        let (Some(key_id), Some(file)) = (&self.acme_eab_kid, &self.acme_eab_key_file) else { return Ok(None) };
+        let key = match self.eab_key.get() {
+            Some(key) => key,
+            None => {
+                let key = read_eab_key(file)?;
+                self.eab_key.get_or_init(|| key)
+            }
+        };
+        Ok(Some(ExternalAccount { key_id: key_id.clone(), hmac_key: managed_service::secret(key) }))
+    }
+}
+
+/// Reads and validates the HMAC key of an external account binding.
+fn read_eab_key(file: &str) -> Result<String> {
+    // Other ACME clients take the key itself as an argument, so the name of a missing file is not printed.
+    if file != "-" && matches!(std::path::Path::new(file).try_exists(), Ok(false)) {
+        let error = Error::usage("the file of --acme-eab-key-file does not exist");
+        return Err(error.hint("name a file that contains the key, or - for standard input"));
+    }
+    let key = crate::input::text(file)?;
+    ExternalAccount::decode_key(&key).map_err(|error| Error::usage(format!("{file}: {}", error.message)))?;
+    Ok(key)
+}
+
+impl HttpsArgs {
+    /// The certificate that is brought along or made here. Without a key, the manager keeps the one that it has.
+    pub fn tls(&self, host: Option<&str>) -> Result<Option<Tls>> {
+        let (certificates, key) = match &self.certificate {
+            Some(certificate) => read_pair(certificate, self.key.as_deref().filter(|key| key != certificate))?,
+            None if self.self_signed => site::self_signed(host.unwrap_or("localhost")).map(|(chain, key)| (chain, Some(key)))?,
+            None => return Ok(None),
+        };
+        Ok(Some(Tls { certificate: certificates.into(), key: key.map(managed_service::secret).unwrap_or_default() }))
+    }
+
+    /// The CA that is to issue one.
+    pub fn acme(&self) -> Result<Option<Acme>> {
+        self.ca.to_acme(self.acme.as_deref())
+    }
+}
+
+/// Reads certificates and their key. The manager checks the pair too, but cannot name the files, and an image may be built first.
+fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Option<String>)> {
+    let (certificates, key) =
+        site::split_certificates_and_key(&read_files(certificate)?, key_file.map(read_files).transpose()?.as_ref())?;
+    if let Some(Err(error)) = key.as_ref().map(|key| site::chain_for(&certificates, key)) {
+        let files: Vec<String> = std::iter::once(certificate).chain(key_file).map(crate::input::name).collect();
+        return Err(Error { message: format!("{}: {}", files.join(" and "), error.message), ..error });
+    }
+    Ok((certificates, key))
+}
+
+/// Reads one file, or several whose names are separated by commas.
+fn read_files(files: &str) -> Result<CertificateFile> {
+    let one = |file: &str| CertificateFile::read(&crate::input::bytes(file)?, &crate::input::name(file));
+    match files.rsplit_once(',').filter(|_| !std::path::Path::new(files).exists()) {
+        Some((others, last)) => read_files(others)?.join(one(last)?),
+        None => one(files),
+    }
+}
+
+/// Gives a load balancer its next certificate, and its next key if the files have one.
+pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
+    let (certificates, key) = site::split_certificates_and_key(&read_files(files)?, None)?;
+    lb.next_certificate = Some(certificates.into());
+    lb.next_key = key.map(managed_service::secret).or(lb.next_key.take());
+    Ok(())
+}
+
+/// The certificates and the private key in a file, as PEM.
+pub fn read_pem(file: &str) -> Result<String> {
+    read_files(file)?.pem()
+}
+
+/// The certificates in a file as PEM, without a key that may be there too.
+pub fn read_certificates(file: &str) -> Result<String> {
+    let chain = read_files(file)?.certificates()?;
+    let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("the certificate in {file} is damaged")))?;
+    if expires.0 < base::env::now_millis() {
+        message::note(&format!("the certificate in {file} expired at {expires}: clients will refuse it"));
+    }
+    Ok(chain)
+}
+
+/// Parses an argument that is a URL, whose host name may be an international one.
+pub fn ascii_url(url: &str) -> Result<String> {
+    Ok(site::ascii_url(url))
+}
+
+/// Waits until the CA has issued the certificate of a host name, or has refused to.
+pub async fn wait_until_issued(client: &Client, host: &str) -> Result<()> {
+    message::note(&format!("  waiting for the certificate of {host}"));
+    let begun = base::env::timer();
+    let why = loop {
+        let all: Vec<CertificateView> = client.get(path::CERTIFICATES).await?;
+        match all.into_iter().find(|one| one.host == host && one.renews.is_some()) {
+            Some(CertificateView { error: Some(why), .. }) => break why,
+            Some(_) => {
+                progress::wait_for_routes(client).await;
+                return Ok(());
+            }
+            None if begun.elapsed() > ISSUE_TIMEOUT => break "the CA has not answered yet".to_owned(),
+            None => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    };
+    let error = Error::not_placed(format!("{host} has no certificate yet: {why}"));
+    Err(error.detail("the site is kept, and the order is repeated later").hint("see: roost certificates"))
+}
+
+/// List TLS certificates with their dates of expiry and renewal
+///
+/// Example: roost certificates
+#[derive(Args)]
+pub struct CertificatesArgs {
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+const COLUMNS: &[Column<CertificateView>] = &[
+    column("HOST", |row| row.host.clone()),
+    column("SERVED-BY", |row| row.served_by.to_string()),
+    column("EXPIRES", |row| or_dash(row.expires)),
+    column("RENEWS", |row| or_dash(row.renews)),
+    column("MESSAGE", |row| or_dash(row.error.as_ref())),
+];
+
+/// `roost certificates`.
+pub async fn list(client: &Client, args: &CertificatesArgs) -> Result<()> {
+    output::list(client.get::<Vec<CertificateView>>(path::CERTIFICATES).await?, COLUMNS, &args.list)
+}

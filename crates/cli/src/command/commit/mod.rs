@@ -1,0 +1,343 @@
+//! Containers as they stand, as images, as other containers, and as snapshots to go back to.
+
+mod schedule;
+
+use super::{build, image, run};
+use crate::{
+    client::change::{Route, apply_change, print_dry_run, send_dry_run},
+    output::{self, Column, ListArgs, column, message},
+    parser::flags::{ChangeArgs, DryRunArgs},
+    progress::{self, WaitOptions, WaitState},
+};
+use api::{
+    Error, Result, Timestamp,
+    image::{ImageRecord, build::BuildRequest},
+    path,
+    view::{ChangeSummary, CloneRequest, CommitRequest, ContainerView, SnapshotRequest},
+};
+use clap::{ArgAction, Args, Subcommand};
+use http::Method;
+use serde::Serialize;
+use std::time::Duration;
+use wire::client::Client;
+
+/// Flag of commands that read a container.
+#[derive(Args, Clone)]
+pub struct PauseArgs {
+    /// Hold it still while it is read
+    #[arg(
+        long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1,
+        default_missing_value = "true", require_equals = true
+    )]
+    pub pause: bool,
+}
+
+/// Save a container's files as an image
+///
+/// Example: roost commit s2:c1 web
+///
+/// Example: roost commit -m first c1 web:2
+#[derive(Args)]
+pub struct CommitArgs {
+    /// [server:]container
+    pub target: String,
+    /// Name of the image
+    pub image: String,
+    /// What it is, for its history
+    #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub message: String,
+    /// Who made it, as a label of the image
+    #[arg(short, long, value_name = "NAME")]
+    pub author: Option<String>,
+    /// An instruction of a Dockerfile that changes how it is run: CMD, ENV, EXPOSE, USER…
+    #[arg(short = 'c', long = "change", value_name = "INSTRUCTION")]
+    pub changes: Vec<String>,
+    #[command(flatten)]
+    pub pause: PauseArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Copy a container with its files and volumes
+///
+/// The copy has its own address and no published ports.
+///
+/// Example: roost clone c1 s3:c2 --start
+#[derive(Args)]
+pub struct CloneArgs {
+    /// [server:]container
+    pub from: String,
+    /// [server:]name of the new one
+    pub to: String,
+    /// Start it
+    #[arg(long)]
+    pub start: bool,
+    #[command(flatten)]
+    pub pause: PauseArgs,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Take, list and restore snapshots of a container's files
+///
+/// A snapshot is an image of the container: image list -a shows it.
+///
+/// Example: roost snapshot c1 before
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct SnapshotArgs {
+    #[command(subcommand)]
+    pub command: Option<SnapshotCommand>,
+    /// [server:]container
+    #[arg(required = true)]
+    pub target: Option<String>,
+    /// Name of the snapshot; snap0, snap1… when absent
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub keeping: schedule::SnapshotOptions,
+    #[command(flatten)]
+    pub pause: PauseArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Keep a container's files as they are now
+///
+/// Example: roost snapshot c1 before
+#[derive(Args)]
+pub struct AddArgs {
+    /// [server:]container
+    pub target: String,
+    /// Name of the snapshot; snap0, snap1… when absent
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub keeping: schedule::SnapshotOptions,
+    #[command(flatten)]
+    pub pause: PauseArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+#[derive(Subcommand)]
+pub enum SnapshotCommand {
+    #[command(alias = "create")]
+    Add(AddArgs),
+    #[command(visible_alias = "ls")]
+    List(SnapshotListArgs),
+    Restore(RestoreArgs),
+    Schedule(schedule::ScheduleArgs),
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+/// List the snapshots of a container, or all there are
+///
+/// Example: roost snapshot list c1
+#[derive(Args)]
+pub struct SnapshotListArgs {
+    /// [server:]container
+    pub target: Option<String>,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+/// Put a container back as it was: it is stopped, what it changed since is lost, and it runs again if it ran
+///
+/// Example: roost snapshot restore c1 before
+#[derive(Args)]
+pub struct RestoreArgs {
+    /// [server:]container
+    pub target: String,
+    /// Name of the snapshot
+    pub name: String,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Delete a snapshot of a container
+///
+/// Example: roost snapshot delete c1 before
+#[derive(Args)]
+pub struct DeleteArgs {
+    /// [server:]container
+    pub target: String,
+    /// Name of the snapshot
+    pub name: String,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+fn container_path(target: &str) -> String {
+    format!("{}/{}", path::CONTAINERS, path::segment(target))
+}
+
+/// Asks for something whose progress comes as lines; the image it ended with.
+async fn request_image<B: Serialize>(client: &Client, path: &str, body: &B, name: &str) -> Result<(ImageRecord, Duration)> {
+    let body = serde_json::to_vec(body).map_err(|error| Error::failed(error.to_string()))?;
+    let headers = [("content-type", "application/json".to_owned())];
+    image::wait_for_image(client.lines(Method::POST, path, Some(body.into()), &headers).await?, name).await
+}
+
+/// Instructions that change how an image is run, and no files of it.
+const CONFIG_INSTRUCTIONS: [&str; 8] = ["CMD", "ENTRYPOINT", "ENV", "EXPOSE", "LABEL", "USER", "VOLUME", "WORKDIR"];
+
+/// `roost commit`.
+pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
+    let is_change = |text: &String| {
+        let word = text.split_whitespace().next().unwrap_or_default().to_uppercase();
+        CONFIG_INSTRUCTIONS.contains(&word.as_str()) && !text.trim().contains('\n')
+    };
+    if let Some(wrong) = args.changes.iter().find(|text| !is_change(text)) {
+        return Err(Error::usage(format!(
+            "{wrong:?} cannot be changed here: use one line that begins with {}",
+            CONFIG_INSTRUCTIONS.join(", ")
+        )));
+    }
+    let path = format!("{}/commit", container_path(&args.target));
+    let author = args.author.iter().map(|name| format!("LABEL org.opencontainers.image.authors={name:?}"));
+    let changes: Vec<String> = author.chain(args.changes).collect();
+    let (pause, dry_run) = (args.pause.pause, args.change.dry_run);
+    let request = CommitRequest { image: args.image, comment: args.message, pause, dry_run };
+    let changed = BuildRequest {
+        name: request.image.clone(),
+        file: "Dockerfile".to_owned(),
+        text: [vec![format!("FROM {}", request.image)], changes].concat().join("\n"),
+        ..BuildRequest::default()
+    };
+    let is_changed = changed.text.contains('\n');
+    if is_changed {
+        // What is wrong in them is said before anything is made.
+        build::plan(&changed)?;
+    }
+    if request.dry_run {
+        return print_dry_run(&client.send(Method::POST, &path, &request).await?);
+    }
+    let (image, took) = request_image(client, &path, &request, &args.target).await?;
+    if is_changed {
+        build::build_files(client, changed, Vec::new(), None).await?;
+    } else {
+        image::print_image_ready(&image, took);
+    }
+    Ok(0)
+}
+
+/// `roost clone`.
+pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
+    let (server, name) = run::parse_server_and_name(&args.to, None)?;
+    let path = format!("{}/clone", container_path(&args.from));
+    let dry_run = args.change.dry_run;
+    let request = CloneRequest { name: name.clone(), server, start: args.start, pause: args.pause.pause, dry_run };
+    if dry_run {
+        return print_dry_run(&client.send(Method::POST, &path, &request).await?);
+    }
+    // The answer to the real request is a stream of progress, so a dry run fetches the warnings.
+    message::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
+    request_image(client, &path, &request, &args.from).await?;
+    if !args.start {
+        message::done(&format!("{name} made of {}; start it: roost start {name}", args.from));
+    } else if !args.change.detach {
+        let watch = format!("{}?watch=true", container_path(name.as_str()));
+        let (view, _) = progress::wait_until(
+            client,
+            WaitOptions { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },
+            progress::running_state,
+        )
+        .await?;
+        if let Some(view) = view {
+            run::print_container_summary(client, &view).await;
+        }
+    }
+    Ok(0)
+}
+
+/// `roost snapshot`.
+pub async fn snapshot(client: &Client, args: SnapshotArgs) -> Result<u8> {
+    match (args.command, args.target) {
+        (Some(SnapshotCommand::Add(args)), _) => add(client, args).await,
+        (Some(SnapshotCommand::List(args)), _) => list(client, args).await.map(|()| 0),
+        (Some(SnapshotCommand::Schedule(args)), _) => schedule::run(client, args).await,
+        (Some(SnapshotCommand::Restore(args)), _) => restore(client, args).await,
+        (Some(SnapshotCommand::Delete(args)), _) => {
+            let path = format!("{}/snapshots/{}", container_path(&args.target), path::segment(&args.name));
+            apply_change(client, Route::delete(&path), &(), args.change.dry_run).await
+        }
+        (None, Some(target)) => {
+            add(client, AddArgs { target, keeping: args.keeping, name: args.name, pause: args.pause, change: args.change }).await
+        }
+        (None, None) => Err(Error::usage("a snapshot needs a container").hint("as in: roost snapshot c1 before")),
+    }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let path = format!("{}/snapshots", container_path(&args.target));
+    let schedule::SnapshotOptions { volumes, expire } = args.keeping;
+    let request = SnapshotRequest { volumes, expire, name: args.name, pause: args.pause.pause, dry_run: args.change.dry_run };
+    if request.dry_run {
+        return print_dry_run(&client.send(Method::POST, &path, &request).await?);
+    }
+    let (image, took) = request_image(client, &path, &request, &args.target).await?;
+    let name = snapshot_name(&image);
+    message::done(&format!("{} kept as {name}   {} in {:.1} s", args.target, image.size, took.as_secs_f32()));
+    message::note(&format!("  back: roost snapshot restore {} {name}", args.target));
+    output::print(&format!("{name}\n")).map(|()| 0)
+}
+
+fn snapshot_name(image: &ImageRecord) -> String {
+    image.snapshot().unwrap_or_default().to_owned()
+}
+
+const COLUMNS: &[Column<ImageRecord>] = &[
+    column("CONTAINER", |image| image.source_container().unwrap_or_default().to_owned()),
+    column("NAME", snapshot_name),
+    column("SIZE", |image| image.size.to_string()),
+    column("AGE", |image| Timestamp(base::env::now_millis()).since(image.created).to_string()),
+    column("IMAGE", |image| image.name.clone()),
+    output::wide("VOLUMES", |image| output::or_dash(image.config.labels.get(api::image::VOLUMES_LABEL))),
+];
+
+async fn list(client: &Client, args: SnapshotListArgs) -> Result<()> {
+    let rows: Vec<ImageRecord> = match &args.target {
+        Some(target) => client.get(&format!("{}/snapshots", container_path(target))).await?,
+        None => {
+            let all: Vec<ImageRecord> = client.get(path::IMAGES).await?;
+            all.into_iter().filter(|image| image.is_internal() && image.snapshot().is_some()).collect()
+        }
+    };
+    output::list(rows, COLUMNS, &args.list)
+}
+
+async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
+    let one = container_path(&args.target);
+    let path = format!("{one}/snapshots/{}/restore", path::segment(&args.name));
+    let before: ContainerView = client.get(&one).await?;
+    if args.change.dry_run {
+        return send_dry_run(client, Route::post(&path), &()).await;
+    }
+    let changed: ChangeSummary = client.clone().with_timeout(super::volume::COPY_TIMEOUT).send(Method::POST, &path, &()).await?;
+    message::warnings(&changed);
+    if args.change.detach {
+        return Ok(0);
+    }
+    let judge = |view: &ContainerView| match view.id {
+        // The instance as it was is still on its way out, or the new one is not placed yet.
+        id if id == before.id || id.is_none() => WaitState::Pending { done: 0, total: 1, message: "restoring".to_owned() },
+        _ if was_running(&before) => progress::running_state(view),
+        _ => WaitState::Reached,
+    };
+    progress::wait_until(
+        client,
+        WaitOptions { name: &args.target, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() },
+        judge,
+    )
+    .await?;
+    match changed.summary.len() {
+        1 => message::done(&format!("{} is as it was at {}", args.target, args.name)),
+        _ => message::done(&format!("the own files of {} are restored from {}; for its data, see above", args.target, args.name)),
+    }
+    Ok(0)
+}
+
+/// Whether it is started again.
+fn was_running(before: &ContainerView) -> bool {
+    before.phase == Some(api::report::Phase::Running)
+}

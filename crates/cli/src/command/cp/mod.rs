@@ -1,0 +1,335 @@
+//! `cp`: files to and from containers, as tar underneath.
+
+use crate::{client::change::print_planned_action, input::read_error};
+use api::{Error, Reason, Result, path};
+use base::supervise::Scope;
+use clap::Args;
+use nix::{fcntl::OFlag, sys::stat::Mode};
+use std::{
+    ffi::{OsStr, OsString},
+    fs::File,
+    io::{BufWriter, IsTerminal as _},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::ffi::OsStrExt as _,
+    },
+    path::{Path, PathBuf},
+};
+use tarball::{
+    pack::{Options, Packer},
+    unpack::{Destination, unpack},
+};
+use tokio::io::AsyncWriteExt as _;
+use tokio_util::io::SyncIoBridge;
+use wire::client::Client;
+
+/// Copy files into a container, or out of it
+///
+/// A folder goes into a folder that is there, or takes the name that is not there; folder/. means what is in it.
+/// In place of a path here, - is a tar archive: on standard output, or on standard input, to be unpacked in a folder of the container.
+///
+/// Example: roost cp ./site s2:c1:/srv, roost cp dist/. web:/var/www, roost cp web/1:/etc/hostname .
+///
+/// Example: roost cp c1:/etc - | roost cp - c2:/srv
+#[derive(Args)]
+pub struct CpArgs {
+    /// A path here, or [server:]container:/path
+    pub from: OsString,
+    /// A path here, or [server:]container:/path
+    pub to: OsString,
+    #[command(flatten)]
+    pub manner: CopyOptions,
+    #[command(flatten)]
+    pub change: crate::parser::flags::DryRunArgs,
+}
+
+/// How files are copied.
+#[derive(Args, Clone, Copy)]
+pub struct CopyOptions {
+    /// Files that come here belong to whom they belong there, not to you; those that go there always keep their owners
+    #[arg(short, long)]
+    pub archive: bool,
+    /// Copy what a link leads to, not the link
+    #[arg(short = 'L', long)]
+    pub follow_link: bool,
+    /// Say nothing of how it goes, as ever
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+/// Bytes handed on at once.
+const BUFFER_BYTES: usize = 64 << 10;
+/// What stands for standard input or output, as in tar(1).
+const STDIO_PATH: &str = "-";
+
+/// One end of a copy.
+#[derive(Debug, PartialEq, Eq)]
+enum Location {
+    Local(PathBuf),
+    Container { target: String, path: String },
+}
+
+/// `s2:c1:/etc` and `c1:/etc` are in a container; `./a`, `/a` and `a` are here. The last `:/` divides.
+fn parse_location(text: &OsStr) -> Result<Location> {
+    let bytes = text.as_bytes();
+    match bytes.windows(2).rposition(|pair| pair == b":/") {
+        Some(at) if at > 0 && !bytes.starts_with(b"/") && !bytes.starts_with(b".") => {
+            let there = text
+                .to_str()
+                .ok_or_else(|| Error::usage(format!("{} is no text (UTF-8): copy the folder it is in", text.display())))?;
+            Ok(Location::Container { target: there[..at].to_owned(), path: there[at + 1..].to_owned() })
+        }
+        _ => Ok(Location::Local(PathBuf::from(text))),
+    }
+}
+
+/// A place in a container.
+#[derive(Clone, Copy)]
+struct ContainerPath<'a> {
+    target: &'a str,
+    path: &'a str,
+}
+
+fn archive_url(target: &str, inside: &str) -> String {
+    format!("{}/{}/archive?path={}", path::CONTAINERS, path::segment(target), path::segment(inside))
+}
+
+/// `roost cp`.
+pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
+    match (parse_location(&args.from)?, parse_location(&args.to)?) {
+        (Location::Local(_), Location::Container { target, .. }) | (Location::Container { target, .. }, Location::Local(_))
+            if args.change.dry_run =>
+        {
+            client.get::<api::view::ContainerView>(&format!("{}/{}", path::CONTAINERS, path::segment(&target))).await?;
+            print_planned_action(&format!("copy {} to {}", args.from.display(), args.to.display()))
+        }
+        (Location::Local(from), Location::Container { target, path }) if from.as_os_str() == STDIO_PATH => {
+            client.put_stream(&archive_url(&target, &path), tokio::io::stdin()).await.map(|()| 0)
+        }
+        (Location::Container { target, path }, Location::Local(to)) if to.as_os_str() == STDIO_PATH => {
+            write_archive_to_stdout(client, ContainerPath { target: &target, path: &path }).await.map(|()| 0)
+        }
+        (Location::Local(from), Location::Container { target, path }) => {
+            copy_to_container(client, from, args.manner, ContainerPath { target: &target, path: &path }).await.map(|()| 0)
+        }
+        (Location::Container { target, path }, Location::Local(to)) => {
+            copy_from_container(client, ContainerPath { target: &target, path: &path }, to, args.manner).await.map(|()| 0)
+        }
+        (Location::Local(_), Location::Local(_)) => {
+            Err(Error::usage("neither side is in a container: write container:/path for one of them"))
+        }
+        (Location::Container { .. }, Location::Container { .. }) => {
+            Err(Error::usage("both sides are in containers: copy out first, then in"))
+        }
+    }
+}
+
+/// The archive as it comes.
+async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: inside }: ContainerPath<'_>) -> Result<()> {
+    if std::io::stdout().is_terminal() {
+        return Err(Error::usage("a tar archive is nothing for a terminal: lead standard output into a file or a program"));
+    }
+    let broken = |error: std::io::Error| Error::failed(format!("{inside} of {target} cannot be written out: {error}"));
+    let (mut body, mut out) = (Box::pin(client.download(&archive_url(target, inside)).await?), tokio::io::stdout());
+    tokio::io::copy(&mut body, &mut out).await.map_err(broken)?;
+    out.flush().await.map_err(broken)
+}
+
+/// A name that something can have: `what` says where it was looked for.
+fn last_component(path: &Path, what: &str) -> Result<OsString> {
+    let name = path.file_name().map(OsStr::to_owned);
+    name.ok_or_else(|| Error::usage(format!("{what:?} names no file or folder: end it with a name")))
+}
+
+/// As for cp(1) and docker: `folder/.` means what is in it.
+fn means_contents(path: &OsStr) -> bool {
+    let text = path.as_bytes();
+    let end = text.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);
+    let text = text.get(..end).unwrap_or_default();
+    text == b"." || text.ends_with(b"/.")
+}
+
+/// What is at a place in a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PathKind {
+    Missing,
+    Directory,
+    /// Anything but a folder, or a link to one.
+    File,
+}
+
+async fn stat_in_container(client: &Client, target: &str, inside: &str) -> Result<PathKind> {
+    // So a link to a folder is one: `cp tool c1:/bin` is not to take the place of a link.
+    let folder = format!("{}/.", inside.trim_end_matches('/'));
+    match client.download(&archive_url(target, &folder)).await {
+        Ok(_) => Ok(PathKind::Directory),
+        Err(error) if error.reason == Some(Reason::NoFile) => Ok(PathKind::Missing),
+        Err(error) if error.reason == Some(Reason::NotDirectory) => Ok(PathKind::File),
+        Err(error) => Err(error),
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    Scope::blocking(work).await.map_err(Error::failed)
+}
+
+/// What is copied: a name in a folder here, or a folder itself.
+#[derive(Debug, PartialEq, Eq)]
+struct LocalSource {
+    parent: PathBuf,
+    /// `.` for the folder itself.
+    name: OsString,
+    /// What it is called where it goes; None when only its contents go there.
+    target_name: Option<OsString>,
+    is_dir: bool,
+}
+
+impl LocalSource {
+    /// A link is taken as a link, unless a slash or `/.` follows.
+    fn resolve(from: &Path) -> Result<Self> {
+        let whole = from.display().to_string();
+        let through =
+            from.file_name().is_none() || from.as_os_str().as_bytes().ends_with(b"/") || means_contents(from.as_os_str());
+        let found = if through { std::fs::metadata(from) } else { std::fs::symlink_metadata(from) };
+        let is_dir = match found {
+            Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => false,
+            found => found.map_err(|error| read_error(&whole, &error))?.is_dir(),
+        };
+        if !through {
+            let parent = from.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let name = last_component(from, &whole)?;
+            return Ok(Self { parent: parent.to_owned(), target_name: Some(name.clone()), name, is_dir });
+        }
+        if !is_dir {
+            return Err(Error::usage(format!("{whole} is not a folder: leave out what follows its name")));
+        }
+        let target_name = match means_contents(from.as_os_str()) {
+            true => None,
+            // `..` has a name as well.
+            false => from.canonicalize().ok().and_then(|from| from.file_name().map(OsStr::to_owned)),
+        };
+        Ok(Self { parent: from.to_owned(), name: ".".into(), target_name, is_dir })
+    }
+
+    /// The same where a link leads, under the link's name.
+    fn resolve_following_links(from: &Path) -> Result<Self> {
+        let own = Self::resolve(from)?;
+        let real = from.canonicalize().map_err(|error| read_error(&from.display().to_string(), &error))?;
+        Ok(if own.name == "." { own } else { Self { target_name: own.target_name, ..Self::resolve(&real)? } })
+    }
+
+    /// The folder in the container it goes to, and its name there; an empty one for contents that go to a folder which is there.
+    fn destination(&self, inside: &str, there: PathKind) -> Result<(String, PathBuf)> {
+        match there {
+            PathKind::Directory => Ok((inside.to_owned(), self.target_name.clone().unwrap_or_default().into())),
+            PathKind::File if self.is_dir => {
+                Err(Error::usage(format!("{inside} is a file in the container: a folder cannot take its place")))
+            }
+            PathKind::File if inside.ends_with('/') => {
+                Err(Error::usage(format!("{} is a file in the container, and no folder", inside.trim_end_matches('/'))))
+            }
+            PathKind::Missing if !self.is_dir && inside.ends_with('/') => {
+                Err(Error::not_found(format!("the folder {inside} does not exist in the container")))
+            }
+            _ => {
+                let path = Path::new(inside);
+                let parent = path.parent().map_or_else(|| "/".to_owned(), |parent| parent.display().to_string());
+                Ok((parent, last_component(path, inside)?.into()))
+            }
+        }
+    }
+
+    fn pack(&self, label: &Path, to: File) -> std::io::Result<()> {
+        let parent = File::open(&self.parent)?;
+        let mut out = Packer::new(BufWriter::with_capacity(BUFFER_BYTES, to), Options::default());
+        out.add(parent.as_fd(), &self.name, label)?;
+        out.finish()
+    }
+}
+
+async fn copy_to_container(client: &Client, from: PathBuf, options: CopyOptions, to: ContainerPath<'_>) -> Result<()> {
+    let ContainerPath { target, path: inside } = to;
+    let taken = if options.follow_link { LocalSource::resolve_following_links(&from)? } else { LocalSource::resolve(&from)? };
+    let (folder, label) = taken.destination(inside, stat_in_container(client, target, inside).await?)?;
+    let (reader, writer) = pipe()?;
+    let packing = blocking(move || taken.pack(&label, writer));
+    let sending = async { client.put_stream(&archive_url(target, &folder), tokio::fs::File::from_std(reader)).await };
+    let (packed, sent) = tokio::join!(packing, sending);
+    match packed? {
+        // An answer came before all was sent, and says why.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => sent,
+        Err(error) => Err(Error::failed(format!("cannot copy {}: {error}", from.display()))),
+        Ok(()) => sent,
+    }
+}
+
+/// A pipe as two files.
+fn pipe() -> Result<(File, File)> {
+    let (reader, writer): (OwnedFd, OwnedFd) =
+        nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot make a pipe: {error}")))?;
+    Ok((reader.into(), writer.into()))
+}
+
+async fn copy_from_container(client: &Client, from: ContainerPath<'_>, to: PathBuf, options: CopyOptions) -> Result<()> {
+    let ContainerPath { target, path: inside } = from;
+    let whole = to.display().to_string();
+    if whole.ends_with('/') && !to.is_dir() && stat_in_container(client, target, inside).await? == PathKind::File {
+        return Err(Error::not_found(format!("the folder {whole} does not exist")));
+    }
+    let here = LocalDestination { keeps_owners: options.archive, ..LocalDestination::new(inside, &to)? };
+    let source = format!("{}&follow={}", archive_url(target, inside), options.follow_link);
+    let bridge = SyncIoBridge::new(client.download(&source).await?);
+    let unpacked = blocking(move || unpack(&here, bridge)).await?;
+    unpacked.map_err(|error| Error::failed(format!("cannot copy to {whole}: {error}")))
+}
+
+/// Where an archive of a container goes here.
+#[derive(Debug, PartialEq, Eq)]
+struct LocalDestination {
+    dir: PathBuf,
+    /// What the archive's entries begin with, unless it is of a whole root.
+    top: Option<OsString>,
+    /// What they begin with here; nothing for contents that go to a folder which is there.
+    name: PathBuf,
+    /// Files belong to whom they belong in the archive.
+    keeps_owners: bool,
+}
+
+impl LocalDestination {
+    fn new(inside: &str, to: &Path) -> Result<Self> {
+        let top = base::rooted_dir::relative(inside).file_name().map(OsStr::to_owned);
+        if to.is_dir() {
+            let name = top.clone().filter(|_| !means_contents(OsStr::new(inside))).unwrap_or_default().into();
+            return Ok(Self { dir: to.to_owned(), top, name, keeps_owners: false });
+        }
+        let folder = to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let name = last_component(to, &to.display().to_string())?.into();
+        Ok(Self { dir: folder.to_owned(), top, name, keeps_owners: false })
+    }
+}
+
+impl Destination for LocalDestination {
+    fn open(&self, path: &Path) -> nix::Result<OwnedFd> {
+        let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
+        nix::fcntl::open(&self.dir.join(path), flags, Mode::empty())
+    }
+
+    fn map_id(&self, id: u64) -> Option<u32> {
+        u32::try_from(id).ok().filter(|_| self.keeps_owners)
+    }
+
+    fn is_confined(&self) -> bool {
+        false
+    }
+
+    fn map_path(&self, path: PathBuf) -> Option<PathBuf> {
+        let rest = match &self.top {
+            Some(top) => path.strip_prefix(top).ok()?,
+            None => &path,
+        };
+        Some(self.name.join(rest).components().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,238 @@
+//! The data of a database: backups, restores, and its end.
+
+mod load;
+
+use super::db_ref;
+use crate::{
+    client::change::print_planned_action,
+    command::{exec_attach, login},
+    managed_service,
+    output::message,
+    parser::flags::DryRunArgs,
+    resource,
+    terminal::{self, interrupt::Interrupt},
+};
+use api::{
+    Bytes, Error, Name, Result,
+    network::request_chain::control_command,
+    resource::{Db, Kind, db::Engine},
+};
+use clap::{Args, Subcommand};
+use std::{
+    io::IsTerminal as _,
+    path::{Path, PathBuf},
+};
+use tokio::{
+    fs::File,
+    io::{self, AsyncRead, AsyncWrite},
+};
+use wire::{client::Client, framing::exec};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Write a consistent backup of a database to this machine, and check it by restoring it into a scratch database
+    ///
+    /// Example: roost db backup mysql1 wordpress -f wordpress.sql
+    Backup {
+        /// The instance
+        name: Name,
+        /// The database. Default: its only one
+        database: Option<String>,
+        /// The file; - for standard output, unchecked. Default: a new file in this directory
+        #[arg(short, long)]
+        file: Option<PathBuf>,
+        /// Leave out the check, which needs as much room on the server as the database
+        #[arg(long)]
+        no_check: bool,
+    },
+    /// Replace the content of a database with a backup or another tool's dump. A file that cannot be loaded changes nothing
+    ///
+    /// The file may be SQL or an archive of pg_dump, and may be compressed with gzip, zstd, xz or bzip2.
+    ///
+    /// Example: roost db restore mysql1 wordpress -f wordpress.sql
+    Restore {
+        /// The instance
+        name: Name,
+        /// The database. Default: its only one
+        database: Option<String>,
+        /// The backup; - for standard input
+        #[arg(short, long)]
+        file: String,
+        #[command(flatten)]
+        options: RestoreArgs,
+        #[command(flatten)]
+        consent: ConfirmArgs,
+    },
+    /// Delete one database of an instance, with its data
+    ///
+    /// Example: roost db drop mysql1 shop
+    Drop {
+        /// The instance
+        name: Name,
+        /// The database
+        database: String,
+        #[command(flatten)]
+        consent: ConfirmArgs,
+    },
+}
+
+#[derive(Args)]
+pub struct RestoreArgs {
+    /// The database to take from a dump of several. Default: the one with the same name
+    #[arg(long, value_name = "DATABASE")]
+    from: Option<String>,
+    /// Keep the database's present locale and encoding instead of taking the dump's
+    #[arg(long)]
+    keep_locale: bool,
+    /// Accept a file that lacks the closing lines which its tool writes
+    #[arg(long)]
+    allow_incomplete: bool,
+    /// Let the dump use the administrator's rights, which reach other databases too
+    #[arg(long)]
+    trusted: bool,
+}
+
+#[derive(Args)]
+pub struct ConfirmArgs {
+    /// Answer yes to the question
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    change: DryRunArgs,
+}
+
+impl ConfirmArgs {
+    /// Does something that destroys data, if the person agrees.
+    async fn confirm_and_run(&self, what: &str, work: impl Future<Output = Result<()>>) -> Result<u8> {
+        if self.change.dry_run {
+            return print_planned_action(what);
+        }
+        if !self.yes && !terminal::is_interactive() {
+            return Err(Error::usage(format!("this would {what}: add -y to agree")));
+        }
+        if !self.yes && !matches!(login::prompt(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
+            return Err(Error::failed("nothing was changed"));
+        }
+        interruptible(work).await.map(|()| 0)
+    }
+}
+
+/// Ends work on Ctrl-C in such a way that it cleans up.
+async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut interrupt = Interrupt::listen()?;
+    tokio::select! {
+        done = work => done,
+        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted")),
+    }
+}
+
+/// One database of an instance.
+pub struct Database<'a> {
+    pub client: &'a Client,
+    pub instance: &'a Name,
+    pub engine: Engine,
+    pub name: String,
+}
+
+/// Runs a command about data.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Backup { name, database, file, no_check } => {
+            let database = Database::find(client, &name, database).await?;
+            match file {
+                Some(file) if file == Path::new("-") && std::io::stdout().is_terminal() => {
+                    Err(Error::usage("a backup is nothing for a terminal: name a file"))
+                }
+                Some(file) if file == Path::new("-") => database.dump(io::stdout()).await,
+                file => database.back_up(file, !no_check).await,
+            }
+            .map(|()| 0)
+        }
+        Command::Restore { name, database, file, options, consent } => {
+            let database = Database::find(client, &name, database).await?;
+            let input = load::Input::open(&file)?;
+            let RestoreArgs { from: source, keep_locale, allow_incomplete, trusted } = options;
+            let options = sqldump::Options { source, trusted, allow_incomplete, keep_locale };
+            consent
+                .confirm_and_run(&format!("replace all data in {} of {name}", database.name), database.restore(input, options))
+                .await
+        }
+        Command::Drop { name, database, consent } => {
+            let database = Database::find(client, &name, Some(database)).await?;
+            consent.confirm_and_run(&format!("delete all data in {} of {name}", database.name), database.delete()).await
+        }
+    }
+}
+
+/// Refuses an instance that is stopped.
+pub fn require_running(instance: &Name, spec: &Db) -> Result<()> {
+    if spec.stopped {
+        return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
+    }
+    Ok(())
+}
+
+impl<'a> Database<'a> {
+    async fn find(client: &'a Client, instance: &'a Name, requested: Option<String>) -> Result<Self> {
+        let (_, spec): (_, Db) = resource::get(client, Kind::Db, instance).await?;
+        require_running(instance, &spec)?;
+        let known = managed_service::join_cell(&spec.databases);
+        match requested.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
+            Some(name) if spec.databases.contains(&name) => Ok(Self { client, instance, engine: spec.engine, name }),
+            Some(name) => Err(Error::not_found(format!("{instance} has no database {name}: it has {known}"))),
+            None => Err(Error::usage(format!("say which database of {instance}: {known}"))),
+        }
+    }
+
+    async fn run(&self, verb: &str, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<exec::CommandExit> {
+        exec::run(
+            exec_attach::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name])).await?,
+            input,
+            output,
+        )
+        .await
+    }
+
+    async fn dump(&self, to: impl AsyncWrite + Unpin) -> Result<()> {
+        self.run("dump", io::empty(), to).await?.success_or(Error::failed(format!("the backup of {} failed", self.name)))
+    }
+
+    /// Writes a backup. The file gets its name when it is whole, on the disk, and checked.
+    pub async fn back_up(&self, file: Option<PathBuf>, check: bool) -> Result<()> {
+        let file = file.unwrap_or_else(|| self.default_file_name());
+        if file.metadata().is_ok_and(|there| !there.is_file()) {
+            return Err(Error::usage(format!("{} is not a regular file: name one, or - for standard output", file.display())));
+        }
+        let failed = |error: std::io::Error| Error::failed(format!("cannot write {}: {}", file.display(), error.kind()));
+        let partial = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(Path::new("."))).map_err(failed)?;
+        let open = || partial.reopen().map(File::from_std).map_err(failed);
+        message::note(&format!("  reading {} of {}", self.name, self.instance));
+        interruptible(self.dump(open()?)).await?;
+        let size = Bytes(partial.as_file().sync_all().and_then(|()| partial.as_file().metadata()).map_err(failed)?.len());
+        if check {
+            message::note(&format!("  restoring {size} into a scratch database"));
+            interruptible(self.verify(partial.reopen().map_err(failed)?)).await?;
+        }
+        partial.persist(&file).map_err(|refused| failed(refused.error))?;
+        message::done(&format!("{} · {size}{}", file.display(), if check { " · checked by restoring it" } else { "" }));
+        Ok(())
+    }
+
+    fn default_file_name(&self) -> PathBuf {
+        let time: String =
+            api::Timestamp(base::env::now_millis()).to_string().chars().filter(char::is_ascii_digit).take(14).collect();
+        format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
+    }
+
+    /// The data goes first: should this be cut off, the database is still listed, and the command can be repeated.
+    async fn delete(&self) -> Result<()> {
+        self.run("drop", io::empty(), io::sink()).await?.success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
+        let forget = |spec: &mut Db| {
+            for databases in spec.users.values_mut().map(|own| &mut own.databases).chain([&mut spec.databases]) {
+                databases.remove(&self.name);
+            }
+            Ok(())
+        };
+        managed_service::edit(self.client, db_ref(self.instance), forget, &DryRunArgs { dry_run: false }).await.map(drop)
+    }
+}

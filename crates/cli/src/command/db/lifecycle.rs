@@ -1,0 +1,171 @@
+//! The life of a database instance: stop and start, its replica, and promotion.
+
+use super::db_ref;
+use crate::{
+    client::change::{Route, apply_change, print_planned_action},
+    command::exec_attach,
+    managed_service::{self, join_cell},
+    output::{message, request_chain},
+    parser::flags::DryRunArgs,
+    progress::{self, WaitOptions},
+    resource,
+};
+use api::{
+    Error, Name, Result,
+    network::request_chain::{Part, control_command},
+    path,
+    resource::{Db, Kind},
+    view::{ChangeSummary, ServerView},
+};
+use clap::{Args, Subcommand};
+use std::time::Duration;
+use tokio::io;
+use wire::{client::Client, framing::exec};
+
+/// Longer than the two minutes after which a database that does not stop is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(150);
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Shut the primary down cleanly
+    ///
+    /// Example: roost db stop mysql1
+    Stop(InstanceArgs),
+    /// Start a primary that was stopped
+    ///
+    /// Example: roost db start mysql1
+    Start(InstanceArgs),
+    /// Keep a read-only replica on another server, or none. It begins with a fresh copy
+    ///
+    /// Example: roost db replica mysql1 s2
+    Replica {
+        #[command(flatten)]
+        one: InstanceArgs,
+        /// The server, or none
+        server: Name,
+    },
+    /// Make the replica the primary, when the primary is stopped or its server is lost
+    ///
+    /// The name of the instance leads to the new primary. Make sure that a lost server is really off: one that is only cut off still
+    /// takes writes from its own containers.
+    ///
+    /// Example: roost db promote mysql1
+    Promote {
+        #[command(flatten)]
+        one: InstanceArgs,
+        /// Promote even if the stopped primary has transactions that the replica lacks. They are lost
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Args)]
+pub struct InstanceArgs {
+    /// The instance
+    name: Name,
+    #[command(flatten)]
+    change: DryRunArgs,
+}
+
+/// Runs a command about the life of an instance.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Stop(one) => one.set(client, |spec| spec.stopped = true).await,
+        Command::Start(one) => {
+            let code = one.set(client, |spec| spec.stopped = false).await?;
+            if !one.change.dry_run {
+                super::settings::confirm_started(client, &one.name).await?;
+            }
+            Ok(code)
+        }
+        Command::Replica { one, server } => {
+            one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
+        }
+        Command::Promote { one, force } => one.promote(client, force).await,
+    }
+}
+
+/// Waits until an instance serves, and says where.
+pub async fn wait_until_ready(client: &Client, name: &Name) -> Result<()> {
+    let (_, spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
+    check_servers_exist(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
+    managed_service::wait_until_ready(client, db_ref(name)).await?;
+    let chain = request_chain::find(client, name.as_str()).await?.unwrap_or_default();
+    let replica = spec.replica.as_ref().map(|server| format!(", replica on {server}")).unwrap_or_default();
+    let at = join_cell(chain.links_of_kind(Part::Name).map(|link| &link.name));
+    message::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, join_cell(spec.allowed())));
+    Ok(())
+}
+
+/// Refuses to wait for a primary or a replica whose server has left the cluster.
+fn check_servers_exist(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
+    let has_left = |server: &Name| servers.iter().all(|view| view.spec.name != *server);
+    let (role, server, next) = match (has_left(&spec.server), &spec.replica) {
+        (true, Some(replica)) if !has_left(replica) => {
+            ("primary", &spec.server, format!("use its replica: roost db promote {name}"))
+        }
+        (true, _) => ("primary", &spec.server, format!("make it anew, and restore a backup. First: roost db delete {name}")),
+        (false, Some(replica)) if has_left(replica) => {
+            ("replica", replica, format!("go on without it: roost db replica {name} none"))
+        }
+        (false, _) => return Ok(()),
+    };
+    Err(Error::not_placed(format!("the {role} of {name} was on {server}, which has left the cluster")).hint(next))
+}
+
+impl InstanceArgs {
+    /// Changes the instance, and waits until it serves or has stopped.
+    async fn set(&self, client: &Client, change: impl Fn(&mut Db)) -> Result<u8> {
+        let name = &self.name;
+        let edit = |spec: &mut Db| {
+            change(spec);
+            Ok(())
+        };
+        let code = resource::edit(client, db_ref(name), edit, &self.change).await?;
+        if self.change.dry_run {
+            return Ok(code);
+        }
+        if !resource::get::<Db>(client, Kind::Db, name).await?.1.stopped {
+            return wait_until_ready(client, name).await.map(|()| 0);
+        }
+        let watch = format!("{}/{name}?watch=true", path::CONTAINERS);
+        progress::wait_until(
+            client,
+            WaitOptions { name: name.as_str(), path: &watch, timeout: STOP_TIMEOUT },
+            progress::stopped_state,
+        )
+        .await
+        .map(|_| 0)
+    }
+
+    async fn promote(&self, client: &Client, force: bool) -> Result<u8> {
+        let name = &self.name;
+        let (version, mut spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
+        let to = spec.replica.take().ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?;
+        let from = std::mem::replace(&mut spec.server, to.clone());
+        spec.stopped = false;
+        let url = |force: bool| format!("{}?generation={version}&force={force}", resource::resource_path(Kind::Db, name));
+        // The manager compares the replica with the primary. Before a real promotion, it does so only after the wait below.
+        let trial = format!("{}&dry_run=true", url(force || !self.change.dry_run));
+        let tried: ChangeSummary = client.send(http::Method::PUT, &trial, &spec).await?;
+        let lag = request_chain::find(client, name.as_str())
+            .await?
+            .and_then(|chain| chain.lag)
+            .map_or("unknown".to_owned(), |lag| lag.to_string());
+        message::note(&format!("  replica on {to}: lag {lag} behind what it has received. What {from} never sent is not there"));
+        tried.summary.iter().skip(1).for_each(|warning| message::note(warning));
+        if self.change.dry_run {
+            return print_planned_action(&format!("promote the replica of {name} on {to}"));
+        }
+        // A replica that is far behind may need longer than the manager waits.
+        let stream =
+            exec_attach::open_exec_stream(client, &format!("{name}-replica").parse()?, control_command(&["catch_up"])).await?;
+        exec::run(stream, io::empty(), io::sink())
+            .await?
+            .success_or(Error::failed("the replica cannot apply what it has received"))?;
+        apply_change(client, Route::put(&url(force)), &spec, false).await?;
+        wait_until_ready(client, name).await?;
+        message::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} <server>"));
+        Ok(0)
+    }
+}

@@ -1,0 +1,321 @@
+//! Databases.
+
+mod clients;
+mod data;
+mod lifecycle;
+mod settings;
+mod upgrade;
+mod users;
+
+use super::exec_attach;
+use crate::{
+    managed_service::{self, Row, Table, join_cell},
+    output::{self, Format, ListArgs, column, message, or_dash, wide},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ResourceRef},
+};
+use api::{
+    Name, Result,
+    network::request_chain::control_command,
+    path,
+    primitives::name::database_volume,
+    resource::{
+        Db, Kind, Spec,
+        db::{DbTls, Engine, TlsMode},
+    },
+    view::{ServerView, VolumeView},
+};
+use clap::{Args, Subcommand, ValueEnum};
+use http::Method;
+use std::collections::BTreeMap;
+use users::PasswordArgs;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(AddArgs),
+    /// List database instances
+    ///
+    /// Example: roost db list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show the settings of an instance, or its generated passwords
+    ///
+    /// Example: roost db show mysql1 --password
+    Show {
+        #[command(flatten)]
+        show: resource::ShowArgs,
+        /// Print generated passwords instead. Each is shown once. Of several, choose one with --user, or all with -o json
+        #[arg(long)]
+        password: bool,
+        /// Whose password
+        #[arg(long, requires = "password")]
+        user: Option<String>,
+    },
+    /// Delete instances. Their data stays in its volume, where an instance of the same name finds it again
+    ///
+    /// Example: roost db delete mysql1
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+    /// Run the engine's own client as the administrator, at a terminal or with SQL on standard input
+    ///
+    /// Example: roost db shell mysql1 wordpress
+    Shell {
+        /// The instance
+        name: Name,
+        /// The database to begin in
+        database: Option<String>,
+    },
+    #[command(flatten)]
+    Users(users::Command),
+    #[command(flatten)]
+    Data(data::Command),
+    #[command(flatten)]
+    Life(lifecycle::Command),
+    #[command(flatten)]
+    Settings(settings::Command),
+    Upgrade(upgrade::UpgradeArgs),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum EngineArg {
+    /// MariaDB
+    #[value(alias = "mariadb")]
+    Mysql,
+    /// PostgreSQL
+    #[value(alias = "postgres")]
+    Postgresql,
+}
+
+/// Make a database instance with one user and one database
+///
+/// Example: roost db add mysql s1 wordpress wordpress
+///
+/// Example: roost db add postgresql s1 shop shop -a 10.0.0.0/16 --replica s2
+#[derive(Args)]
+pub struct AddArgs {
+    /// The engine
+    pub engine: EngineArg,
+    /// The server that keeps its data
+    pub server: Name,
+    /// The user
+    pub user: String,
+    /// The user's database
+    pub database: String,
+    /// The name of the instance. Default: mysql1, postgresql1, …
+    #[arg(short, long)]
+    pub name: Option<Name>,
+    #[command(flatten)]
+    pub allow: clients::AllowFlag,
+    #[command(flatten)]
+    pub password: PasswordArgs,
+    /// Keep a read-only replica on this server
+    #[arg(long, value_name = "SERVER")]
+    pub replica: Option<Name>,
+    /// An image of the engine, based on Debian, Ubuntu or Alpine. Default: made of Debian's packages
+    #[arg(long)]
+    pub image: Option<String>,
+    /// The major version: 10.11 (default) or 11.8 of MariaDB, 15 (default) or 17 of PostgreSQL
+    #[arg(long, value_name = "VERSION", conflicts_with = "image")]
+    pub engine_version: Option<String>,
+    #[command(flatten)]
+    pub settings: settings::SettingsArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+fn spec(row: &Row) -> Option<&Db> {
+    if let Spec::Db(spec) = &row.view.record.spec { Some(spec) } else { None }
+}
+
+const TABLE: Table = Table {
+    kinds: &[Kind::Db],
+    filter: |_| true,
+    columns: &[
+        column("NAME", |row| row.view.record.name.to_string()),
+        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.as_str()))),
+        column("SERVER", |row| or_dash(spec(row).map(|spec| &spec.server))),
+        column("ADDRESS", |row| {
+            or_dash(spec(row).and_then(|spec| Some(format!("{}:{}", row.view.runs.first()?.address?, spec.engine.port()))))
+        }),
+        column("DATABASES", |row| join_cell(spec(row).iter().flat_map(|spec| &spec.databases))),
+        column("USERS", |row| join_cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
+        column("ALLOWED", |row| join_cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
+        column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
+        column("STATE", state),
+        wide("TLS", |row| or_dash(spec(row).map(|spec| spec.tls.mode.as_str()))),
+        wide("MEMORY", |row| or_dash(spec(row).and_then(|spec| spec.limits.memory))),
+        wide("CPU", |row| or_dash(spec(row).and_then(|spec| spec.limits.cpu))),
+        wide("LAG", |row| or_dash(row.chain.lag)),
+        wide("CONNECTIONS", |row| or_dash(row.chain.connections)),
+    ],
+};
+
+/// The state of the primary; degraded if that serves and the replica does not follow it.
+fn state(row: &Row) -> String {
+    if spec(row).is_some_and(|spec| spec.upgrades.active().is_some()) {
+        return "upgrading".to_owned();
+    }
+    let serves = row.view.runs.first().is_some_and(|primary| primary.serves);
+    if serves && row.chain.links.iter().any(|link| link.fault.is_some()) { "degraded".to_owned() } else { row.state() }
+}
+
+const fn db_ref(name: &Name) -> ResourceRef<'_> {
+    ResourceRef { kind: Kind::Db, name }
+}
+
+/// Runs a command about databases.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::List(args) => managed_service::list(client, &TABLE, &args).await,
+        Command::Show { show, password: false, .. } => resource::show(client, Kind::Db, &show).await,
+        Command::Show { show, password: true, user } => print_passwords(client, &show, user).await.map(|()| 0),
+        Command::Delete(args) => delete(client, &args).await,
+        Command::Shell { name, database } => {
+            resource::get::<Db>(client, Kind::Db, &name).await?;
+            exec_attach::exec_interactive(client, &name, control_command(&["shell"]).into_iter().chain(database).collect()).await
+        }
+        Command::Users(command) => users::run(client, command).await,
+        Command::Data(command) => data::run(client, command).await,
+        Command::Life(command) => lifecycle::run(client, command).await,
+        Command::Settings(command) => settings::run(client, command).await,
+        Command::Upgrade(args) => upgrade::run(client, args).await,
+    }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let engine = match args.engine {
+        EngineArg::Mysql => Engine::Mysql,
+        EngineArg::Postgresql => Engine::Postgresql,
+    };
+    let app = upgrade::catalogue_app(engine, args.engine_version.as_deref())?;
+    let mut account = args.password.account(&args.user).await?;
+    account.databases.insert(args.database.clone());
+    let servers: Vec<Name> = std::iter::once(args.server.clone()).chain(args.replica.clone()).collect();
+    let mut spec = Db {
+        engine,
+        server: args.server,
+        replica: args.replica,
+        image: managed_service::image_or_default(args.image, app),
+        allow: args.allow.iter().map(|range| range.0).collect(),
+        databases: [args.database].into(),
+        users: [(args.user, account)].into(),
+        clients: args.allow.named_clients(),
+        replication: managed_service::generate_password(),
+        publish: Vec::new(),
+        stopped: false,
+        settings: Default::default(),
+        limits: Default::default(),
+        tls: DbTls { mode: TlsMode::On, ..DbTls::default() },
+        upgrades: Default::default(),
+        history: Default::default(),
+    };
+    args.settings.read()?.apply(&mut spec);
+    managed_service::prepare(client, &mut spec, &servers, &args.change).await?;
+    let name = &managed_service::choose_name(client, args.name, Kind::Db, engine.as_str()).await?;
+    check_existing_data(client, name, &spec).await?;
+    let code = resource::add(client, db_ref(name), &spec, &args.change).await?;
+    if !args.change.dry_run {
+        lifecycle::wait_until_ready(client, name).await?;
+        clients::print_allowed_clients(client, name).await?;
+        users::print_password_hint(client, name).await?;
+        settings::confirm_added(client, name, &spec).await?;
+    }
+    Ok(code)
+}
+
+/// Refuses to begin empty under a name whose data is on another server, and warns when several servers have data of that name.
+async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
+    let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    let homes: Vec<Name> = all
+        .into_iter()
+        .filter(|one| one.name == database_volume(name) && one.used_by.is_empty())
+        .filter_map(|one| one.server)
+        .collect();
+    if homes.contains(server) {
+        message::note(&format!(
+            "  {name} takes over the {} data in volume {}, if there is any",
+            engine.as_str(),
+            database_volume(name)
+        ));
+        for other in homes.iter().filter(|home| *home != server) {
+            message::note(&format!(
+                "warning: {other} has a volume {} too. If the last primary ran there, the data on {server} is older: \
+                 delete {name}, and add it on {other}",
+                database_volume(name)
+            ));
+        }
+    } else if !homes.is_empty() {
+        let error = api::Error::conflict(format!(
+            "the data of an earlier {name} is on {}: use that server, or another name",
+            join_cell(homes)
+        ));
+        return Err(error.hint(format!("to delete the data: roost volume delete {}", database_volume(name))));
+    }
+    Ok(())
+}
+
+async fn print_passwords(client: &Client, args: &resource::ShowArgs, user: Option<String>) -> Result<()> {
+    // The output is often piped into a secret, which must not get the passwords of others.
+    let (_, spec): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
+    let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
+    if unseen.len() > 1 && user.is_none() && args.output != Format::Json {
+        return Err(api::Error::usage(format!(
+            "{} has new passwords of {}: choose one with --user",
+            args.name,
+            unseen.join(", ")
+        )));
+    }
+    let whose = user.map(|user| format!("?user={}", api::path::segment(&user))).unwrap_or_default();
+    let all: BTreeMap<String, String> =
+        client.send(Method::POST, &format!("{}/passwords{whose}", resource::resource_path(Kind::Db, &args.name)), &()).await?;
+    match all.first_key_value() {
+        // Only a terminal gets a line end, so that a pipe into `secret add` stores exactly the password.
+        Some((_, only)) if all.len() == 1 && args.output != Format::Json => {
+            let end = if std::io::IsTerminal::is_terminal(&std::io::stdout()) { "\n" } else { "" };
+            output::print(&format!("{only}{end}"))
+        }
+        _ => output::print_object(all, &[], args.output),
+    }
+}
+
+async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
+    let before = resource::fetch_all(client, &[Kind::Db]).await?;
+    let code = managed_service::delete(client, Kind::Db, args).await?;
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    for record in before.iter().map(|view| &view.record).filter(|record| code == 0 && args.names.contains(&record.name)) {
+        if let (name, Spec::Db(spec)) = (&record.name, &record.spec) {
+            message::note(&describe_remaining_data(name, spec, |server| servers.iter().any(|view| view.spec.name == *server)));
+        }
+    }
+    Ok(code)
+}
+
+/// Where the data of a deleted instance is. The hint names the server, so that it cannot delete a replica's copy instead.
+fn describe_remaining_data(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
+    if is_member(server) {
+        return format!(
+            "the data of {name} is kept on {server}; to delete it: roost volume delete {} --server {server}",
+            database_volume(name)
+        );
+    }
+    let copy = replica.as_ref().filter(|replica| is_member(replica));
+    let copy = copy.map(|replica| format!("; its replica's copy is kept on {replica}, in volume {}", database_volume(name)));
+    format!("the data of {name} was on {server}, which is no longer in the cluster{}", copy.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_hint_deletes_the_only_copy_that_is_left() {
+        let spec = r#"{"engine": "mysql", "server": "s2", "replica": "s1", "image": {"name": "a"}, "replication": {}}"#;
+        let (name, spec) = ("db".parse().unwrap(), serde_json::from_str(spec).unwrap());
+        assert!(describe_remaining_data(&name, &spec, |_| true).ends_with("db.db --server s2"));
+        let said = describe_remaining_data(&name, &spec, |server| server.as_str() == "s1");
+        assert!(said.contains("copy is kept on s1") && !said.contains("delete"), "{said}");
+        assert!(!describe_remaining_data(&name, &spec, |_| false).contains("kept"));
+    }
+}

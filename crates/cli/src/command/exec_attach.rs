@@ -1,0 +1,158 @@
+//! `exec` and `attach`.
+
+use crate::{
+    output::message,
+    pod_flags::parse_variables,
+    terminal::{
+        self, DetachKeys,
+        session::{self, Outcome, Session, SessionOptions},
+    },
+};
+use api::{
+    Name, Result, path,
+    stream::{AttachRequest, ExecRequest},
+};
+use clap::Args;
+use std::path::PathBuf;
+use wire::client::Client;
+
+/// Run a command in a container
+///
+/// The exit code is that of the command.
+///
+/// Example: roost exec s2:c1 -- hostname
+///
+/// Example: roost exec -it c1 -- /bin/sh
+#[derive(Args)]
+pub struct ExecArgs {
+    /// Come back once it runs, and throw its output away
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Keep standard input open
+    #[arg(short, long)]
+    pub interactive: bool,
+    /// With a terminal of its own, which is this one
+    #[arg(short, long)]
+    pub tty: bool,
+    /// Set an environment variable; without a value, to what it is here
+    #[arg(short, long = "env", value_name = "KEY[=VALUE]")]
+    pub env: Vec<String>,
+    /// Set the environment variables in a file, a line each
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    /// User to run as
+    #[arg(short, long)]
+    pub user: Option<String>,
+    /// Directory to run in
+    #[arg(short, long)]
+    pub workdir: Option<String>,
+    /// With every right that root of the server has, whatever the container has
+    #[arg(long)]
+    pub privileged: bool,
+    /// Which container of a pod of several. Default: its first
+    #[arg(short, long, value_name = "NAME")]
+    pub container: Option<Name>,
+    /// Keys that leave it and let it run on, as in ctrl-p,ctrl-q; without this it ends with you
+    #[arg(long, value_name = "KEYS")]
+    pub detach_keys: Option<DetachKeys>,
+    /// [server:]name, or job/number
+    pub target: String,
+    /// Program and arguments
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    pub command: Vec<String>,
+}
+
+/// Connect this terminal to a container's input and output
+///
+/// With a terminal (run -t), every key goes to the program, Ctrl-C as well; Ctrl-P Ctrl-Q detaches and leaves it running. Without one,
+/// Ctrl-C only ends the watching. The program's exit code is passed through.
+///
+/// Example: roost attach web/1
+///
+/// Example: roost attach --no-stdin s2:c1
+#[derive(Args)]
+pub struct AttachArgs {
+    /// [server:]name, or job/number
+    pub target: String,
+    /// Only watch: nothing that is typed goes to the program
+    #[arg(long)]
+    pub no_stdin: bool,
+    /// Keys that detach from it, instead of ctrl-p,ctrl-q
+    #[arg(long, value_name = "KEYS")]
+    pub detach_keys: Option<DetachKeys>,
+}
+
+/// `roost exec`.
+pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
+    let (input, terminal) = (args.interactive && !args.detach, args.tty && !args.detach);
+    if terminal && input {
+        terminal::require_tty()?;
+    }
+    let (can_release, detach) = (args.detach_keys.is_some(), args.detach_keys.unwrap_or_default());
+    let manner = SessionOptions { input, closes_stdin: true, terminal, can_release, detach, ..SessionOptions::default() };
+    let request = ExecRequest {
+        container: args.container,
+        command: args.command,
+        env: parse_variables(&args.env, &args.env_file)?.into_iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        user: args.user,
+        workdir: args.workdir,
+        terminal: terminal.then(terminal::size),
+        stdin: manner.input,
+        detached: args.detach,
+        privileged: args.privileged,
+    };
+    let stream = client.upgrade(&action_path(&args.target, "exec"), &request).await?;
+    let outcome = Session::new(stream).run(manner).await?;
+    Ok(match outcome {
+        // The command is ended with us.
+        Outcome::Interrupted(signal) => u8::try_from(128 + signal).unwrap_or(1),
+        Outcome::Detached => {
+            message::note(&format!("left the command, which runs on in {}", args.target));
+            0
+        }
+        other => session::report_outcome(&other, &args.target),
+    })
+}
+
+/// Runs a command with this standard input, and with this terminal if there is one.
+pub async fn exec_interactive(client: &Client, container: &Name, command: Vec<String>) -> Result<u8> {
+    let manner =
+        SessionOptions { input: true, closes_stdin: true, terminal: terminal::is_interactive(), ..SessionOptions::default() };
+    let terminal = manner.terminal.then(terminal::size);
+    let request = ExecRequest { container: None, stdin: true, terminal, ..ExecRequest::new(container.clone(), command) };
+    let stream = client.upgrade(&action_path(container.as_str(), "exec"), &request).await?;
+    Ok(session::report_outcome(&Session::new(stream).run(manner).await?, container.as_str()))
+}
+
+/// Starts a command whose input and output a program takes care of.
+pub async fn open_exec_stream(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
+    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(container.clone(), command) };
+    client.upgrade(&action_path(container.as_str(), "exec"), &request).await
+}
+
+/// `roost attach`.
+pub async fn attach(client: &Client, args: AttachArgs) -> Result<u8> {
+    let stream = client.upgrade(&action_path(&args.target, "attach"), &AttachRequest::default()).await?;
+    let (conversation, opened) = Session::from_attach(stream).await?;
+    let typing = terminal::is_interactive() && !args.no_stdin;
+    if typing && !opened.input {
+        message::note(&format!(
+            "{} takes no input: its output is shown; a shell in it: roost exec -it {0} -- /bin/sh",
+            args.target
+        ));
+    }
+    let manner = SessionOptions {
+        input: opened.input && !args.no_stdin,
+        terminal: opened.terminal && typing,
+        redraw: true,
+        can_leave: true,
+        detach: args.detach_keys.unwrap_or_default(),
+        ..SessionOptions::default()
+    };
+    let outcome = conversation.run(manner).await?;
+    Ok(session::report_outcome(&outcome, &args.target))
+}
+
+fn action_path(target: &str, verb: &str) -> String {
+    format!("{}/{}/{verb}", path::CONTAINERS, path::segment(target))
+}

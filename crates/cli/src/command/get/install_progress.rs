@@ -1,0 +1,202 @@
+//! What is shown while the manager gets an app, and how that is given up.
+
+use crate::{
+    command::{build, image::print_image_ready, run},
+    output::message,
+    progress::{self, RECONNECT_INTERVAL, RECONNECT_TIMEOUT, WaitOptions},
+    terminal::interrupt::Interrupt,
+};
+use api::{
+    Error, Kind, Name, Result,
+    cluster::app::{AppImageRequest, GetProgress, GetRequest, InstalledApp},
+    image::ImageProgress,
+    path,
+};
+use base::env::timer;
+use futures_util::{StreamExt as _, stream};
+use http::Method;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, timeout};
+use wire::client::{Client, Lines};
+
+/// What is still shown of containers when the app is there.
+const FINAL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The manager says when it has taken too long.
+const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
+
+/// How it ended well.
+pub enum InstallOutcome {
+    /// It is there.
+    Installed(Box<InstalledApp>),
+    /// What would be done.
+    DryRun(Vec<String>),
+}
+
+/// Has an app made, and shows how it goes. Who interrupts this finds nothing of it afterwards.
+pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result<InstallOutcome> {
+    let mut interrupt = Interrupt::listen()?;
+    let app = request.app.clone();
+    let following = install_with_retries(client, path, request);
+    tokio::pin!(following);
+    tokio::select! {
+        // First, since what is shown hears Ctrl-C as well.
+        biased;
+        () = interrupt.wait() => {}
+        end = &mut following => return end,
+    }
+    match client.send::<(), ()>(Method::DELETE, path, &()).await {
+        Ok(()) => following.await,
+        Err(error) if error.kind == Kind::NotFound => Err(Error::failed(format!("getting {app} was interrupted"))),
+        Err(error) => Err(error),
+    }
+}
+
+/// What was heard so far.
+struct ResumeState {
+    /// When something came last.
+    last_message: Instant,
+    generation: Option<u64>,
+    secrets: BTreeMap<String, String>,
+}
+
+/// How one answer ended.
+enum Attempt {
+    Finished(Result<InstallOutcome>),
+    /// The connection broke. A manager that is started again goes on where it was.
+    Disconnected(Error),
+}
+
+impl Attempt {
+    fn failed(error: Error) -> Self {
+        if error.kind == Kind::Unreachable { Self::Disconnected(error) } else { Self::Finished(Err(error)) }
+    }
+}
+
+async fn install_with_retries(client: &Client, path: &str, mut request: GetRequest) -> Result<InstallOutcome> {
+    let mut heard = ResumeState { last_message: timer(), generation: None, secrets: BTreeMap::new() };
+    loop {
+        match try_install(client, path, &request, &mut heard).await {
+            Attempt::Disconnected(_) if heard.last_message.elapsed() < RECONNECT_TIMEOUT => {
+                tokio::time::sleep(RECONNECT_INTERVAL).await
+            }
+            Attempt::Disconnected(error) => return Err(error),
+            Attempt::Finished(Ok(InstallOutcome::Installed(got))) => {
+                let url = got.url.as_ref().map_or_else(String::new, |url| format!(" · {url}"));
+                message::done(&format!("{} is there{url}", got.name));
+                return Ok(InstallOutcome::Installed(Box::new(InstalledApp { secrets: heard.secrets, ..*got })));
+            }
+            Attempt::Finished(end) => return end,
+        }
+        request.resume = heard.generation;
+    }
+}
+
+async fn try_install(client: &Client, path: &str, request: &GetRequest, state: &mut ResumeState) -> Attempt {
+    let mut lines = match post_for_progress(client, path, request).await {
+        Ok(lines) => lines,
+        Err(error) => return Attempt::failed(error),
+    };
+    loop {
+        let line = lines.next().await;
+        state.last_message = timer();
+        match line {
+            Some(Ok(GetProgress::Image { name, progress })) => show_image_progress(&mut lines, &name, progress).await,
+            Some(Ok(GetProgress::Begun { generation, secrets })) => {
+                (state.generation, state.secrets) = (Some(generation), secrets);
+            }
+            Some(Ok(GetProgress::Made(containers))) => return show_container_progress(client, &mut lines, &containers).await,
+            line => {
+                if let Some(answer) = final_result(line) {
+                    return answer;
+                }
+            }
+        }
+    }
+}
+
+/// What a line says that may be the last one. None: there are more.
+fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
+    match line {
+        None => Some(Attempt::Disconnected(Error::unreachable("the connection broke off before the app was there"))),
+        Some(Err(error)) => Some(Attempt::failed(error)),
+        Some(Ok(GetProgress::Done(got))) => Some(Attempt::Finished(Ok(InstallOutcome::Installed(got)))),
+        Some(Ok(GetProgress::Would(summary))) => Some(Attempt::Finished(Ok(InstallOutcome::DryRun(summary)))),
+        Some(Ok(GetProgress::Failed(error))) => Some(Attempt::Finished(Err(error))),
+        Some(Ok(GetProgress::Note(message))) => {
+            message::note(&message);
+            None
+        }
+        Some(Ok(_)) => None,
+    }
+}
+
+/// Has the image of an app, and shows how it comes: its name in the cluster.
+pub async fn ensure_app_image(client: &Client, request: &AppImageRequest) -> Result<String> {
+    let mut lines = post_for_progress(client, &format!("{}:app", path::IMAGES), request).await?;
+    let mut name = None;
+    while let Some(line) = lines.next().await {
+        match line? {
+            // The last one is the answer, and was shown before if it is news.
+            GetProgress::Image { progress: ImageProgress::Done { image }, .. } => name = Some(image.name),
+            GetProgress::Image { name, progress } => show_image_progress(&mut lines, &name, progress).await,
+            GetProgress::Note(message) => message::note(&message),
+            GetProgress::Failed(error) => return Err(error),
+            _ => {}
+        }
+    }
+    name.ok_or_else(|| Error::unreachable("the connection broke off before the image was there"))
+}
+
+async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &str, request: &B) -> Result<Lines<GetProgress>> {
+    let body = serde_json::to_vec(request).map_err(|error| Error::failed(error.to_string()))?;
+    let headers = [("content-type", "application/json".to_owned())];
+    client.lines(Method::POST, path, Some(body.into()), &headers).await
+}
+
+/// Shows how an image comes. Whether it is a pity that one does not, the manager says.
+async fn show_image_progress(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgress) {
+    let rest = lines.map(|line| match line? {
+        GetProgress::Image { progress, .. } => Ok(progress),
+        _ => Err(Error::failed("the image is not there yet, and something else was said")),
+    });
+    let all = stream::iter([Ok(first)]).chain(rest);
+    if let Ok((image, took)) = build::follow_on_one_line(all, name).await {
+        print_image_ready(&image, took);
+    }
+}
+
+/// Shows each container until it runs, while the manager waits for all of them.
+async fn show_container_progress(client: &Client, lines: &mut Lines<GetProgress>, containers: &[Name]) -> Attempt {
+    let shown = async {
+        for name in containers {
+            let watch = format!("{}/{name}?watch=true", path::CONTAINERS);
+            let followed = progress::wait_until(
+                client,
+                WaitOptions { name: name.as_str(), path: &watch, timeout: NO_TIMEOUT },
+                progress::running_state,
+            )
+            .await;
+            let Ok((Some(view), _)) = followed else { return };
+            // Whoever comes from outside finds it by its name.
+            progress::wait_for_routes(client).await;
+            run::print_container_summary(client, &view).await;
+        }
+    };
+    let ended = async {
+        loop {
+            if let Some(answer) = final_result(lines.next().await) {
+                return answer;
+            }
+        }
+    };
+    tokio::pin!(shown, ended);
+    tokio::select! {
+        () = &mut shown => ended.await,
+        answer = &mut ended => {
+            if matches!(answer, Attempt::Finished(Ok(_))) {
+                let _ = timeout(FINAL_PROGRESS_TIMEOUT, shown).await;
+            }
+            answer
+        }
+    }
+}

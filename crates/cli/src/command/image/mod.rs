@@ -1,0 +1,422 @@
+//! Images: listed, pulled, pushed, taken in, written out, made from packages, deleted.
+
+mod all_tags;
+mod archives;
+mod history;
+mod list;
+mod names;
+mod outdated;
+mod transfer_progress;
+
+pub use transfer_progress::{print_image_ready, wait_for_image};
+
+use crate::{
+    client::{change::print_planned_action, registry_credentials},
+    docker::ignored_flags::{IgnoredFlags, PullFlagSet},
+    output::{self, Format, message},
+    parser::flags::DryRunArgs,
+};
+use api::{
+    Error, Name, Result,
+    image::{ImageProgress, ImageRecord, Platform, TRANSFERS_IN_PROGRESS},
+    path,
+    view::{BootstrapRequest, ChangeSummary, Login, Pruned, PullRequest, PushRequest},
+};
+use clap::{Args, Subcommand};
+use http::Method;
+use transfer_progress::{follow, wait_for_outcome};
+use wire::client::{Client, Lines};
+
+#[derive(Subcommand)]
+pub enum ImageCommand {
+    /// List images
+    ///
+    /// Example: roost image list
+    #[command(visible_alias = "ls")]
+    List(list::ImagesArgs),
+    Show(ShowArgs),
+    Pull(PullArgs),
+    Push(PushArgs),
+    Outdated(outdated::OutdatedArgs),
+    Import(archives::ImportArgs),
+    Export(archives::ExportArgs),
+    Save(archives::SaveArgs),
+    Load(archives::LoadArgs),
+    History(history::HistoryArgs),
+    Bootstrap(BootstrapArgs),
+    Tag(names::TagArgs),
+    #[command(visible_alias = "rm")]
+    Delete(names::DeleteArgs),
+    Prune(PruneArgs),
+}
+
+/// Show an image
+///
+/// Example: roost image show web
+#[derive(Args)]
+pub struct ShowArgs {
+    /// Its name
+    pub name: String,
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
+    pub output: Format,
+}
+
+/// Pull an image from a registry
+///
+/// Example: roost image pull 127.0.0.1:5000/web:1.2
+#[derive(Args)]
+pub struct PullArgs {
+    /// Its name
+    pub image: String,
+    /// Every image that the registry has of that name, which is then written without a tag
+    #[arg(short, long)]
+    pub all_tags: bool,
+    /// Server that pulls it; the others fetch it from there when they need it
+    #[arg(long)]
+    pub server: Option<Name>,
+    #[command(flatten)]
+    pub quiet: QuietArgs,
+    #[command(flatten)]
+    pub unneeded: IgnoredFlags<PullFlagSet>,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// What docker's `pull` and `push` have beside.
+#[derive(Args)]
+pub struct QuietArgs {
+    /// Print nothing but its name
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Refuse images for other machines than these: linux/amd64
+    #[arg(long, value_name = "OS/ARCHITECTURE")]
+    pub platform: Option<String>,
+}
+
+/// How to speak with a registry.
+#[derive(Args)]
+pub struct RegistryArgs {
+    /// Do not verify the registry's certificate, and use plain HTTP if it does not speak TLS
+    #[arg(long)]
+    pub insecure: bool,
+    /// User at the registry, instead of the one who is logged in; the password is read from standard input
+    #[arg(short, long, value_name = "NAME")]
+    pub user: Option<String>,
+}
+
+/// Push an image to a registry
+///
+/// Example: roost image push web 127.0.0.1:5000/team/web:1.2
+#[derive(Args)]
+pub struct PushArgs {
+    /// Its name in the cluster
+    pub image: String,
+    /// Where it goes: registry/name:tag; to the registry in its own name when absent
+    pub to: Option<String>,
+    /// Every image of that name, which is then written without a tag
+    #[arg(short, long)]
+    pub all_tags: bool,
+    #[command(flatten)]
+    pub quiet: QuietArgs,
+    #[command(flatten)]
+    pub unneeded: IgnoredFlags<PullFlagSet>,
+    #[command(flatten)]
+    pub registry: RegistryArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Remove content that nothing needs from every server
+///
+/// What containers and jobs are made from, and could be rolled back to, always stays.
+///
+/// Example: roost image prune --all
+#[derive(Args)]
+pub struct PruneArgs {
+    /// Also names of images that nothing is made from
+    #[arg(short, long)]
+    pub all: bool,
+    /// Accepted for scripts: pruning never asks
+    #[arg(short, long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Make a base system from a distribution's packages, with the server's own package sources
+///
+/// Example: roost image bootstrap debian bookworm --include nginx-light --name nginx -- nginx -g "daemon off;"
+#[derive(Args)]
+pub struct BootstrapArgs {
+    /// debian or ubuntu
+    pub distribution: String,
+    /// bookworm, trixie, noble…
+    pub release: String,
+    /// Further packages
+    #[arg(long, value_delimiter = ',', value_name = "PACKAGE")]
+    pub include: Vec<String>,
+    /// Name of the image; distribution/release when absent
+    #[arg(short, long)]
+    pub name: Option<String>,
+    /// Server to make it on
+    #[arg(long)]
+    pub server: Option<Name>,
+    /// Program that containers of it run; a whole system with systemd, or the init among the packages, when absent
+    #[arg(last = true)]
+    pub command: Vec<String>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Runs an image command.
+pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
+    match command {
+        ImageCommand::List(args) => list::list(client, args).await?,
+        ImageCommand::Show(args) => {
+            let image: ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.name))).await?;
+            output::print_object(image, &[], args.output)?
+        }
+        ImageCommand::Pull(args) => return run_pull(client, args).await,
+        ImageCommand::Push(args) => return push(client, args).await,
+        ImageCommand::Outdated(args) => return outdated::outdated(client, args).await,
+        ImageCommand::Export(args) => return archives::export(client, args).await,
+        ImageCommand::Save(args) => return archives::save(client, args).await,
+        ImageCommand::Load(args) => return archives::load(client, args).await,
+        ImageCommand::History(args) => history::history(client, args).await?,
+        ImageCommand::Prune(args) => return prune(client, args).await,
+        ImageCommand::Import(args) => return archives::import(client, args).await,
+        ImageCommand::Bootstrap(args) => return bootstrap(client, args).await,
+        ImageCommand::Tag(args) => return names::tag(client, args).await,
+        ImageCommand::Delete(args) => return names::delete(client, args).await,
+    }
+    Ok(0)
+}
+
+/// Gets what a command needed and did not find: `debian/<release>` and `ubuntu/<release>` are made from packages, all else is
+/// pulled. The first error, with why, when that fails too.
+pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
+    if let Some(request) = base_system(image) {
+        message::note(&format!("image {image} is not there yet: making it from packages"));
+        return build_base_system(client, &BootstrapRequest { server: server.cloned(), ..request }).await;
+    }
+    match pull(client, &pull_request(image)).await {
+        Ok(()) => Ok(()),
+        Err(why) => Err(Error { details: vec![format!("and it cannot be pulled: {}", why.message)], ..missing }),
+    }
+}
+
+/// What a dry run says of a change that needs an image first: getting it would change something already.
+pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
+    let first = if is_base_system(image) { format!("make image {image} from packages") } else { format!("pull image {image}") };
+    ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
+}
+
+/// Whether a name means a base system that can be made from packages.
+pub fn is_base_system(image: &str) -> bool {
+    base_system(image).is_some()
+}
+
+/// The base system a name means.
+fn base_system(image: &str) -> Option<BootstrapRequest> {
+    let (distribution, release) = image.strip_suffix(":latest").unwrap_or(image).split_once('/')?;
+    let known = matches!(distribution, "debian" | "ubuntu") && release.bytes().all(|b| b.is_ascii_lowercase());
+    known.then(|| BootstrapRequest {
+        distribution: distribution.to_owned(),
+        release: release.to_owned(),
+        include: Vec::new(),
+        name: None,
+        command: Vec::new(),
+        server: None,
+    })
+}
+
+/// The login for a user whose password comes on standard input, up to the end of its line; else the one that is kept.
+async fn resolve_login(user: Option<String>, image: &str) -> Result<Option<Login>> {
+    let Some(user) = user else { return Ok(registry_credentials::login_for_image(image)) };
+    read_password(&user).await.map(|password| Some(Login { user, password }))
+}
+
+/// A password on standard input, up to the end of its line.
+pub async fn read_password(user: &str) -> Result<String> {
+    let text = base::supervise::Scope::blocking(|| crate::input::text("-")).await.map_err(Error::failed)??;
+    match text.lines().next().filter(|line| !line.is_empty()) {
+        Some(password) => Ok(password.to_owned()),
+        None => Err(Error::usage(format!("the password of {user} is expected on standard input"))),
+    }
+}
+
+/// `roost image pull`.
+async fn run_pull(client: &Client, args: PullArgs) -> Result<u8> {
+    args.unneeded.report()?;
+    let name = api::image::normalise(&args.image)?;
+    if args.all_tags {
+        return all_tags::pull(client, args).await;
+    }
+    if args.change.dry_run {
+        return print_planned_action(&format!("pull image {name}"));
+    }
+    let login = resolve_login(args.registry.user, &args.image).await?;
+    let (server, insecure) = (args.server, args.registry.insecure);
+    pull_one(client, &PullRequest { server, insecure, login, ..PullRequest::new(&args.image) }, &args.quiet).await.map(|()| 0)
+}
+
+async fn pull_one(client: &Client, request: &PullRequest, quiet: &QuietArgs) -> Result<()> {
+    let name = api::image::normalise(&request.image)?;
+    let (image, took) = wait_for_image(start_operation(client, "pull", request).await?, &name).await?;
+    quiet.check_platform(&image)?;
+    if quiet.quiet {
+        return output::print(&format!("{name}\n"));
+    }
+    print_image_ready(&image, took);
+    Ok(())
+}
+
+impl QuietArgs {
+    /// An image for another machine is found out before it is used.
+    fn check_platform(&self, image: &ImageRecord) -> Result<()> {
+        self.platform.as_deref().map_or(Ok(()), |platform| check_platform(image, platform))
+    }
+}
+
+/// Whether an image is for this kind of machine: `linux/amd64`, `arm64`.
+pub fn check_platform(image: &ImageRecord, platform: &str) -> Result<()> {
+    let mut parts = platform.split('/');
+    let wanted = match (parts.next(), parts.next()) {
+        (Some("linux"), Some(architecture)) => architecture,
+        (Some("linux"), None) => return Ok(()),
+        (Some(architecture), None) => architecture,
+        _ => return Err(Error::usage(format!("containers run on Linux, not on {platform}: use linux/amd64 or linux/arm64"))),
+    };
+    let (wanted, own) = (Platform::new(wanted, ""), Platform::from_image(&image.config));
+    let Some(own) = own.filter(|own| own.architecture() != wanted.architecture()) else { return Ok(()) };
+    let (wanted, own) = (wanted.architecture(), own.architecture());
+    Err(Error::usage(format!("image {} is for {own}, not for {wanted}: leave --platform out", image.name)))
+}
+
+async fn push(client: &Client, args: PushArgs) -> Result<u8> {
+    args.unneeded.report()?;
+    if args.all_tags {
+        return all_tags::push(client, args).await;
+    }
+    let to = args.to.unwrap_or_else(|| args.image.clone());
+    if args.quiet.platform.is_some() {
+        args.quiet.check_platform(&client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.image))).await?)?;
+    }
+    if args.change.dry_run {
+        return print_planned_action(&format!("push image {} to {to}", api::image::normalise(&args.image)?));
+    }
+    let request = PushRequest {
+        image: args.image.clone(),
+        to: to.clone(),
+        insecure: args.registry.insecure,
+        login: resolve_login(args.registry.user, &to).await?,
+        ..PushRequest::default()
+    };
+    let lines = start_operation(client, "push", &request).await?;
+    if args.quiet.quiet {
+        wait_for_outcome(lines, &to).await?;
+        return output::print(&format!("{to}\n")).map(|()| 0);
+    }
+    follow(lines, &to).await.map(|()| 0)
+}
+
+async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
+    let (all, dry_run) = (args.all, args.change.dry_run);
+    let target = format!("{}:prune?all={all}&dry_run={dry_run}", path::IMAGES);
+    let (mut waits, send) = (false, || client.send::<_, Pruned>(Method::POST, &target, &()));
+    let pruned = loop {
+        match send().await {
+            // It has waited for a while already.
+            Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
+                if !std::mem::replace(&mut waits, true) {
+                    message::note("waiting for images that are on their way");
+                }
+            }
+            pruned => break pruned?,
+        }
+    };
+    if dry_run {
+        return print_planned_action(&format!("remove {} names, and content that nothing needs", pruned.names));
+    }
+    message::done(&format!("{} names gone, {} freed", pruned.names, pruned.freed));
+    Ok(0)
+}
+
+/// An image to be pulled, by whoever is logged in to its registry.
+pub fn pull_request(image: &str) -> PullRequest {
+    PullRequest { login: registry_credentials::login_for_image(image), ..PullRequest::new(image) }
+}
+
+/// Has an image pulled, and shows how it goes.
+pub async fn pull(client: &Client, request: &PullRequest) -> Result<()> {
+    follow(start_operation(client, "pull", request).await?, &request.image).await
+}
+
+/// Gives an image another name.
+pub async fn tag(client: &Client, image: &str, to: &str) -> Result<()> {
+    let path = format!("{}/{}/tag", path::IMAGES, path::segment(image));
+    client.send::<_, ChangeSummary>(Method::POST, &path, &serde_json::json!({ "to": to })).await.map(drop)
+}
+
+/// Has an image pushed to the registry in a name.
+pub async fn push_as(client: &Client, image: &str, to: &str) -> Result<()> {
+    let request = PushRequest {
+        image: image.to_owned(),
+        to: to.to_owned(),
+        login: registry_credentials::login_for_image(to),
+        ..PushRequest::default()
+    };
+    follow(start_operation(client, "push", &request).await?, to).await
+}
+
+/// Asks for long work on an image.
+async fn start_operation<B: serde::Serialize + Sync>(client: &Client, verb: &str, request: &B) -> Result<Lines<ImageProgress>> {
+    let body = serde_json::to_vec(request).map_err(|error| Error::failed(error.to_string()))?;
+    let headers = [("content-type", "application/json".to_owned())];
+    client.lines(Method::POST, &format!("{}:{verb}", path::IMAGES), Some(body.into()), &headers).await
+}
+
+async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
+    let name = args.name.clone().unwrap_or_else(|| format!("{}/{}", args.distribution, args.release));
+    if args.change.dry_run {
+        return print_planned_action(&format!(
+            "make image {} of {} {}",
+            api::image::normalise(&name)?,
+            args.distribution,
+            args.release
+        ));
+    }
+    let request = BootstrapRequest {
+        distribution: args.distribution,
+        release: args.release,
+        include: args.include,
+        name: args.name,
+        command: args.command,
+        server: args.server,
+    };
+    build_base_system(client, &request).await.map(|()| 0)
+}
+
+/// Has a base system made, and shows how it goes.
+pub async fn build_base_system(client: &Client, request: &BootstrapRequest) -> Result<()> {
+    let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
+    follow(start_operation(client, "bootstrap", request).await?, &name).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_of_distributions_and_releases_are_base_systems() {
+        let made = |name: &str| base_system(name).map(|r| format!("{} {}", r.distribution, r.release));
+        assert_eq!(made("debian/bookworm").as_deref(), Some("debian bookworm"));
+        assert_eq!(made("ubuntu/noble:latest").as_deref(), Some("ubuntu noble"));
+        for other in ["debian", "debian:12", "debian/bookworm:1", "fedora/40", "127.0.0.1:5000/debian/bookworm"] {
+            assert_eq!(made(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Images on their way, as people see it.
+
+use crate::{
+    output::message,
+    progress::{ProgressLine, next_image_progress, print_status_once},
+};
+use api::{
+    Error, Result,
+    image::{ImageProgress, ImageRecord, Platform},
+};
+use std::{cell::RefCell, time::Duration};
+use wire::client::Lines;
+
+/// How it ended well.
+pub enum ImageOutcome {
+    Stored(Box<ImageRecord>),
+    /// Several, of one archive.
+    Loaded(Vec<ImageRecord>),
+    /// It is in another registry, under this digest.
+    Pushed(String),
+}
+
+impl ImageOutcome {
+    /// What is in the cluster now.
+    pub fn into_images(self) -> Vec<ImageRecord> {
+        match self {
+            Self::Stored(image) => vec![*image],
+            Self::Loaded(images) => images,
+            Self::Pushed(_) => Vec::new(),
+        }
+    }
+}
+
+/// Shows progress until the image is there or failed, and says so.
+pub async fn follow(lines: Lines<ImageProgress>, name: &str) -> Result<()> {
+    match wait_for_outcome(lines, name).await? {
+        (ImageOutcome::Stored(image), took) => print_image_ready(&image, took),
+        (ImageOutcome::Loaded(images), took) => images.iter().for_each(|image| print_image_ready(image, took)),
+        (ImageOutcome::Pushed(digest), took) => message::done(&format!("{name} {digest} in {:.1} s", took.as_secs_f32())),
+    }
+    Ok(())
+}
+
+/// Says that an image is there.
+pub fn print_image_ready(image: &ImageRecord, took: Duration) {
+    message::done(&format!(
+        "{}@sha256:{}…   {} in {:.1} s",
+        image.name,
+        super::list::short_digest(image),
+        image.size,
+        took.as_secs_f32()
+    ));
+    if Platform::from_image(&image.config).is_some_and(|platform| platform.is_32_bit()) {
+        message::note(
+            "this is a 32-bit image, whose system calls the default filter blocks: run it with --security-opt seccomp=unconfined",
+        );
+    }
+}
+
+/// Shows progress until the image is there or failed.
+pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRecord, Duration)> {
+    match wait_for_outcome(lines, name).await? {
+        (ImageOutcome::Stored(image), took) => Ok((*image, took)),
+        (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => Err(Error::failed(format!("{name} went elsewhere"))),
+    }
+}
+
+/// The same, for whoever says it in other words.
+pub async fn wait_for_outcome(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageOutcome, Duration)> {
+    let last = RefCell::default();
+    tokio::select! {
+        end = draw_progress(lines, name, &last) => end,
+        never = print_status_once(name, &last) => match never {},
+    }
+}
+
+/// Keeps the words of the progress line in `last`.
+async fn draw_progress(mut lines: Lines<ImageProgress>, name: &str, last: &RefCell<String>) -> Result<(ImageOutcome, Duration)> {
+    let (line, mut waiting) = (ProgressLine::new(name), None);
+    let show = |done, total, text: &str| {
+        last.replace(text.chars().take(60).collect());
+        line.set(done, total, &last.borrow());
+    };
+    while let Some(progress) = next_image_progress(&mut lines, &mut waiting).await {
+        match progress? {
+            ImageProgress::Fetching { done, total, .. } => show(done, total, &api::Bytes(done).to_string()),
+            ImageProgress::Working { message } | ImageProgress::Waiting { message } => show(0, 0, &message),
+            ImageProgress::Failed { error } => {
+                line.finish();
+                return Err(error);
+            }
+            ImageProgress::Step { text, .. } => show(0, 0, &text),
+            ImageProgress::Output { .. } => {}
+            ImageProgress::Pushed { digest } => return Ok((ImageOutcome::Pushed(digest), line.finish())),
+            ImageProgress::Loaded { images } => return Ok((ImageOutcome::Loaded(images), line.finish())),
+            ImageProgress::Done { image } => return Ok((ImageOutcome::Stored(image), line.finish())),
+        }
+    }
+    Err(Error::unreachable("the connection broke off before the image was there"))
+}

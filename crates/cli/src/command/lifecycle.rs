@@ -1,0 +1,334 @@
+//! The verbs of a container's life, once it is made.
+
+use crate::{
+    client::change::{Route, apply_change, print_planned_action, send_dry_run},
+    docker::ignored_flags::{IgnoredFlags, RmFlagSet},
+    output::message,
+    parser::flags::{ChangeArgs, DryRunArgs},
+    progress::{self, WaitOptions, WaitState},
+    resource::batch::Batch,
+};
+use api::{
+    Error, Kind, Name, Result, Span, path,
+    report::Phase,
+    view::{ChangeSummary, ContainerView},
+};
+use clap::Args;
+use http::Method;
+use std::time::Duration;
+use wire::client::Client;
+
+/// Suspend all processes of containers, and keep their memory
+///
+/// Example: roost freeze s2:c1 c2
+#[derive(Args)]
+pub struct PowerArgs {
+    /// [server:]name
+    #[arg(required = true)]
+    pub targets: Vec<String>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Resume the processes of frozen containers
+///
+/// Example: roost unfreeze s2:c1 c2
+#[derive(Args)]
+pub struct UnfreezeArgs {
+    #[command(flatten)]
+    pub containers: PowerArgs,
+}
+
+/// Stop containers and start them again
+///
+/// Example: roost restart -t 30 s2:c1 c2
+#[derive(Args)]
+pub struct RestartArgs {
+    #[command(flatten)]
+    pub containers: StopArgs,
+}
+
+/// Stop containers
+///
+/// Each container gets its stop signal. It is killed if it still runs after its stop timeout, or after -t.
+///
+/// Example: roost stop -t 30 s2:c1 c2
+#[derive(Args)]
+pub struct StopArgs {
+    /// [server:]name
+    #[arg(required = true)]
+    pub targets: Vec<String>,
+    /// Time it may take until it is killed; its own when absent
+    #[arg(short = 't', long, value_name = "DURATION")]
+    pub time: Option<Span>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// What `power` does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    Start,
+    /// Start, without waiting for checks: somebody wants to see the output.
+    StartAttached,
+    Stop,
+    Restart,
+    Freeze,
+    Unfreeze,
+}
+
+impl Action {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Start | Self::StartAttached => "start",
+            Self::Stop => "stop",
+            Self::Restart => "restart",
+            Self::Freeze => "freeze",
+            Self::Unfreeze => "unfreeze",
+        }
+    }
+
+    /// Has the order come true, for a container that was like `before`? A container that stays in another state has ended, or somebody has
+    /// given it another order. Its server may only be slow: that is known when it has said nothing more for a moment.
+    fn evaluate(self, before: &ContainerView, view: &ContainerView) -> WaitState {
+        match self.expected_state_status(before, view) {
+            WaitState::Pending { .. } if matches!(view.phase, Some(Phase::Running | Phase::Frozen | Phase::Exited)) => {
+                let error = format!("container {} is {}: it was told something else, or ended, meanwhile", view.name, view.state);
+                WaitState::Unreachable(Error::conflict(error).hint("see: roost events"))
+            }
+            standing => standing,
+        }
+    }
+
+    fn expected_state_status(self, before: &ContainerView, view: &ContainerView) -> WaitState {
+        match self {
+            _ if view.is_server_lost() => progress::server_unreachable(view),
+            // What its server said before it was told to start says nothing of this run.
+            Self::Start | Self::StartAttached if view.phase == Some(Phase::Exited) && view.started == before.started => {
+                in_progress("starting")
+            }
+            Self::Start | Self::StartAttached
+                if view.phase == Some(Phase::Failed) && view.started.is_some() && view.started == before.started =>
+            {
+                in_progress("starting")
+            }
+            Self::Unfreeze => progress::running_ignoring_health(view),
+            Self::Restart if view.started == before.started && before.started.is_some() => in_progress("restarting"),
+            // It was held still as soon as it had started.
+            Self::Start | Self::StartAttached | Self::Restart
+                if view.phase == Some(Phase::Frozen) && view.started != before.started =>
+            {
+                WaitState::Reached
+            }
+            // A program may be quick: it was started all the same.
+            Self::Start | Self::StartAttached | Self::Restart => progress::started_state(view),
+            Self::Stop => progress::stopped_state(view),
+            Self::Freeze if view.phase == Some(Phase::Frozen) => WaitState::Reached,
+            // It ended while it was asked for.
+            Self::Freeze if matches!(view.phase, Some(Phase::Exited | Phase::Failed)) => {
+                let error = Error::conflict(format!("container {} does not run", view.name));
+                WaitState::Failed(error.hint(format!("start it: roost start {}", view.name)))
+            }
+            Self::Freeze => in_progress("freezing"),
+        }
+    }
+}
+
+/// Where one of them is, as requests name it.
+fn container_path(target: &str) -> String {
+    format!("{}/{}", path::CONTAINERS, path::segment(target))
+}
+
+/// `roost stop` and `roost restart`.
+pub async fn stop(client: &Client, args: StopArgs, verb: Action) -> Result<u8> {
+    let query = args.time.map(|time| format!("?grace={}", time.0)).unwrap_or_default();
+    apply_action(client, &BatchAction { targets: &args.targets, verb, query: &query }, &args.change).await
+}
+
+/// `roost start`, `freeze` and `unfreeze`.
+pub async fn power(client: &Client, args: PowerArgs, verb: Action) -> Result<u8> {
+    apply_action(client, &BatchAction { targets: &args.targets, verb, query: "" }, &args.change).await
+}
+
+/// What some containers are told.
+struct BatchAction<'a> {
+    targets: &'a [String],
+    verb: Action,
+    query: &'a str,
+}
+
+/// All are told before the first is waited for, so that they take no longer than the slowest.
+async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeArgs) -> Result<u8> {
+    let BatchAction { targets, verb, query } = *order;
+    let (mut all, mut told) = (Batch::default(), Vec::new());
+    for target in targets {
+        let order = format!("{}/{}{query}", container_path(target), verb.as_str());
+        if change.dry_run {
+            all.record_code(send_dry_run(client, Route::post(&order), &()).await)?;
+        } else if let Some(Some(before)) = all.record(send_action(client, target, &order).await)? {
+            told.push((target, before));
+        }
+    }
+    if change.detach || told.is_empty() {
+        return Ok(all.exit_code());
+    }
+    for (target, before) in told {
+        let watch = format!("{}?watch=true", container_path(target));
+        let judge = |view: &ContainerView| verb.evaluate(&before, view);
+        let reached = all.record(
+            progress::wait_until(client, WaitOptions { name: target, path: &watch, timeout: change.timeout.duration() }, judge)
+                .await,
+        )?;
+        if let (Some((view, _)), Action::Start | Action::Restart) = (reached, verb) {
+            progress::wait_for_health(client, view.as_ref()).await?;
+        }
+    }
+    progress::wait_for_routes(client).await;
+    Ok(all.exit_code())
+}
+
+/// Asks for it; the container as it was, unless there is nothing to wait for.
+async fn send_action(client: &Client, target: &str, order: &str) -> Result<Option<ContainerView>> {
+    let before: ContainerView = client.get(&container_path(target)).await?;
+    let changed: ChangeSummary = client.send(Method::POST, order, &()).await?;
+    Ok(Some(before).filter(|_| !changed.unchanged))
+}
+
+/// Not true yet, for this reason.
+pub(super) fn in_progress(word: &str) -> WaitState {
+    WaitState::Pending { done: 0, total: 1, message: word.to_owned() }
+}
+
+/// Send a signal to the main process of containers
+///
+/// Example: roost kill -s TERM web/3
+#[derive(Args)]
+pub struct KillArgs {
+    /// [server:]name, or job/number
+    #[arg(required = true)]
+    pub targets: Vec<String>,
+    /// By name or number: TERM, SIGTERM, 15; SIGKILL when absent
+    #[arg(short, long, value_name = "SIGNAL", default_value = "KILL", value_parser = parse_signal, hide_default_value = true)]
+    pub signal: i32,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+fn parse_signal(text: &str) -> std::result::Result<i32, String> {
+    base::signals::number(text).ok_or_else(|| format!("{text:?} is not a signal: use a name, as in SIGTERM, or 1 to 64"))
+}
+
+/// `roost kill`.
+pub async fn kill(client: &Client, args: KillArgs) -> Result<u8> {
+    let mut all = Batch::default();
+    for target in &args.targets {
+        all.record_code(kill_one(client, target, &args).await)?;
+    }
+    Ok(all.exit_code())
+}
+
+async fn kill_one(client: &Client, target: &str, args: &KillArgs) -> Result<u8> {
+    if args.change.dry_run {
+        let view: ContainerView = client.get(&container_path(target)).await?;
+        return print_planned_action(&format!("send signal {} to container {}", args.signal, view.name));
+    }
+    let before = if args.signal == SIGKILL { client.get::<ContainerView>(&container_path(target)).await.ok() } else { None };
+    client.send::<(), ()>(Method::POST, &format!("{}/kill?signal={}", container_path(target), args.signal), &()).await?;
+    let Some(pid) = before.and_then(|view| view.pid) else { return Ok(0) };
+    // The next command may rely on it: `roost kill c1 && roost rm c1`.
+    let ended = |view: &ContainerView| {
+        if view.pid == Some(pid) { in_progress("ending") } else { WaitState::Reached }
+    };
+    let watch = format!("{}?watch=true", container_path(target));
+    match progress::wait_until(client, WaitOptions { name: target, path: &watch, timeout: KILL_TIMEOUT }, ended).await {
+        Err(error) if error.kind == Kind::Interrupted => Err(error),
+        _ => Ok(0),
+    }
+}
+
+/// The signal that nothing survives.
+const SIGKILL: i32 = 9;
+/// Longest wait for what was killed to be seen ended.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Remove containers and their files
+///
+/// Example: roost rm -f c1
+#[derive(Args)]
+pub struct RemoveArgs {
+    /// [server:]name
+    #[arg(required = true)]
+    pub targets: Vec<String>,
+    /// Also when it runs
+    #[arg(short, long)]
+    pub force: bool,
+    /// With its volumes that have no name, which go with it anyway
+    #[arg(short, long)]
+    pub volumes: bool,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+    #[command(flatten)]
+    pub unneeded: IgnoredFlags<RmFlagSet>,
+}
+
+/// `roost rm`. As with `stop`, all are told first.
+pub async fn remove(client: &Client, args: RemoveArgs) -> Result<u8> {
+    args.unneeded.report()?;
+    let (mut all, mut told) = (Batch::default(), Vec::new());
+    for target in &args.targets {
+        let order = format!("{}?force={}", container_path(target), args.force);
+        if args.change.dry_run {
+            all.record_code(send_dry_run(client, Route::delete(&order), &()).await)?;
+            continue;
+        }
+        let asked = async {
+            let view: ContainerView = client.get(&container_path(target)).await?;
+            client.send::<(), ChangeSummary>(Method::DELETE, &order, &()).await.inspect(message::warnings).map(|_| view)
+        };
+        match asked.await {
+            // It is as wished, which scripts that begin anew rely on.
+            Err(error) if args.force && error.kind == Kind::NotFound => message::note(&error.message),
+            asked => told.extend(all.record(asked)?),
+        }
+    }
+    if args.change.detach || told.is_empty() {
+        return Ok(all.exit_code());
+    }
+    for view in told {
+        all.record(wait_until_removed(client, &view, args.change.timeout.duration()).await)?;
+    }
+    progress::wait_for_routes(client).await;
+    Ok(all.exit_code())
+}
+
+/// Waits until a container that is being removed is no more, and its name free.
+pub async fn wait_until_removed(client: &Client, view: &ContainerView, timeout: std::time::Duration) -> Result<()> {
+    let judge = |all: &Vec<ContainerView>| {
+        if all.iter().any(|other| other.id == view.id && view.id.is_some()) {
+            in_progress("removing")
+        } else {
+            WaitState::Reached
+        }
+    };
+    let all = format!("{}?watch=true", path::CONTAINERS);
+    progress::wait_until(client, WaitOptions { name: &view.name, path: &all, timeout }, judge).await.map(drop)
+}
+
+/// Rename a container
+///
+/// Example: roost rename c1 db
+#[derive(Args)]
+pub struct RenameArgs {
+    /// [server:]name
+    pub from: String,
+    /// New name
+    pub to: Name,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// `roost rename`.
+pub async fn rename(client: &Client, args: RenameArgs) -> Result<u8> {
+    let path = format!("{}/{}/rename", path::CONTAINERS, path::segment(&args.from));
+    apply_change(client, Route::post(&path), &serde_json::json!({"to": args.to}), args.change.dry_run).await
+}

@@ -1,0 +1,240 @@
+//! `ls`, `version`, `metrics`.
+
+use crate::output::{self, Column, Format, ListArgs, column, go_template::Template, or_dash, wide};
+use api::{
+    Bytes, Error, Kind, Name, Result, Timestamp,
+    image::ImageRecord,
+    path,
+    report::Health,
+    spec::ContainerKind,
+    view::{ContainerView, InstanceState, SizeView, StatsView, Version},
+};
+use clap::Args;
+use http::Method;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use wire::client::Client;
+
+/// List the containers and job instances of the cluster
+///
+/// Example: roost ls, roost ls s2:, roost ls --filter state=running
+#[derive(Args)]
+pub struct LsArgs {
+    /// Only those on this server, written with a colon: s2:
+    pub server: Option<String>,
+    /// All are listed anyway
+    #[arg(short, long, hide = true)]
+    pub all: bool,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+/// A single thing with a format.
+#[derive(Args)]
+pub struct FormatArgs {
+    /// How to show it
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
+    pub output: Format,
+}
+
+/// A row of `ls`: the container, and its use of resources when its server says.
+#[derive(Serialize)]
+pub struct Row {
+    /// How it stands.
+    #[serde(flatten)]
+    pub container: ContainerView,
+    memory: Option<Bytes>,
+    cpu_seconds: Option<f64>,
+    /// What it has on disk, when that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<DiskUsage>,
+    #[serde(skip)]
+    now: Timestamp,
+}
+
+/// What a container has on disk.
+#[derive(Clone, Copy, Serialize)]
+pub struct DiskUsage {
+    /// Files of its own.
+    pub written: Bytes,
+    /// Its image's.
+    pub image: Bytes,
+}
+
+impl DiskUsage {
+    /// Weighs a container. None: it has no place yet, or is gone meanwhile.
+    pub async fn measure(client: &Client, view: &ContainerView, images: &[ImageRecord]) -> Result<Option<Self>> {
+        let target = format!("{}/{}/size", path::CONTAINERS, path::segment(&view.name));
+        let image = images.iter().find(|image| Some(&image.digest) == view.digest.as_ref()).map(|image| image.size);
+        match client.get::<SizeView>(&target).await {
+            Ok(SizeView { written }) => Ok(Some(Self { written, image: image.unwrap_or_default() })),
+            Err(error) if matches!(error.kind, Kind::NotFound | Kind::Conflict | Kind::NotPlaced | Kind::Unreachable) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl std::fmt::Display for DiskUsage {
+    /// As docker has it.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} (virtual {})", self.written, Bytes(self.written.0 + self.image.0))
+    }
+}
+
+/// Only what runs is healthy or not.
+fn state(row: &Row) -> String {
+    match row.container.exit_code.filter(|code| *code != 0 && row.container.state == InstanceState::Exited) {
+        Some(code) => format!("{} ({code})", row.container.state),
+        None => row.container.state.to_string(),
+    }
+}
+
+fn health(row: &Row) -> String {
+    match row.container.health.filter(|_| row.container.pid.is_some() && !row.container.is_server_lost()) {
+        Some(Health::Healthy) => "ok".to_owned(),
+        Some(Health::Unhealthy) => "failing".to_owned(),
+        Some(Health::Starting) => "starting".to_owned(),
+        Some(Health::Unready) => "not ready".to_owned(),
+        None => "-".to_owned(),
+    }
+}
+
+fn kind(kind: ContainerKind) -> &'static str {
+    match kind {
+        ContainerKind::App => "app",
+        ContainerKind::System => "system",
+    }
+}
+
+/// Average share of one core since the start.
+fn cpu(row: &Row) -> String {
+    let up = row.container.started.map(|started| row.now.since(started).0);
+    match (row.cpu_seconds, up) {
+        #[allow(clippy::cast_precision_loss)]
+        (Some(seconds), Some(up)) if up > 0 => format!("{:.1}%", seconds * 100_000.0 / up as f64),
+        _ => "-".to_owned(),
+    }
+}
+
+fn ports(row: &Row) -> String {
+    let all: Vec<_> = row
+        .container
+        .publish
+        .iter()
+        .map(|port| {
+            let address = port.address.map(|address| format!("{address}:")).unwrap_or_default();
+            let inside = if port.count == 1 { port.container.to_string() } else { port.container_ports().to_string() };
+            format!("{address}{}:{inside}", port.host_ports().span())
+        })
+        .collect();
+    if all.is_empty() { "-".to_owned() } else { all.join(",") }
+}
+
+/// Columns of `ls` and `ps`.
+pub const COLUMNS: &[Column<Row>] = &[
+    column("NAME", |row| row.container.name.clone()),
+    column("KIND", |row| kind(row.container.kind).to_owned()),
+    column("IMAGE", |row| row.container.image.trim_end_matches(":latest").to_owned()),
+    column("SERVER", |row| or_dash(row.container.server.as_ref())),
+    column("ADDRESS", |row| or_dash(row.container.address)),
+    column("STATE", state),
+    column("HEALTH", health),
+    column("CPU", cpu),
+    column("MEMORY", |row| or_dash(row.memory)),
+    column("UP", |row| or_dash(row.container.started.filter(|_| row.container.pid.is_some()).map(|at| row.now.since(at)))),
+    column("PORTS", ports),
+    wide("PID", |row| or_dash(row.container.pid)),
+    wide("RESTARTS", |row| row.container.restarts.to_string()),
+    wide("EXIT", |row| or_dash(row.container.exit_code)),
+    wide("REVISION", |row| row.container.revision.to_string()),
+    wide("ID", |row| or_dash(row.container.id)),
+    wide("MESSAGE", |row| or_dash(row.container.message.as_ref())),
+];
+
+/// Rows with stats put beside the containers.
+pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
+    let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+    let stats: Vec<StatsView> = client.get(path::STATS).await.unwrap_or_default();
+    let stats: BTreeMap<_, _> = stats.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
+    let now = Timestamp(base::env::now_millis());
+    let here = |container: &ContainerView| server.is_none() || container.server.as_ref() == server;
+    let row = |container: ContainerView| {
+        let key = container.server.clone().map(|server| (container.name.clone(), server));
+        let stat = key.and_then(|key| stats.get(&key)).filter(|_| container.pid.is_some());
+        #[allow(clippy::cast_precision_loss)]
+        let cpu_seconds = stat.map(|stat| stat.stats.cpu_micros as f64 / 1e6);
+        Row { memory: stat.map(|stat| stat.stats.memory), cpu_seconds, size: None, container, now }
+    };
+    Ok(containers.into_iter().filter(here).map(row).collect())
+}
+
+/// The server whose containers are asked for, as in `s2:`. It has to be one of the cluster.
+pub async fn resolve_server(client: &Client, text: Option<&str>) -> Result<Option<Name>> {
+    let Some(text) = text else { return Ok(None) };
+    let server = Name::parse("server", text.trim_end_matches(':'))?;
+    client.get::<serde::de::IgnoredAny>(&format!("{}/{server}", path::SERVERS)).await?;
+    Ok(Some(server))
+}
+
+/// `roost ls`.
+pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
+    let server = resolve_server(client, args.server.as_deref()).await?;
+    crate::resource::filter_names::check_server_filter(client, &args.list).await?;
+    if !args.list.watch {
+        return output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list);
+    }
+    let watched = format!("{}?watch=true&changes=true", path::CONTAINERS);
+    let mut lines = client.lines::<serde::de::IgnoredAny>(Method::GET, &watched, None, &[]).await?;
+    while let Some(line) = lines.next().await {
+        line?;
+        output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list)?;
+        output::print("\n")?;
+    }
+    Ok(())
+}
+
+/// `roost metrics`.
+pub async fn metrics(client: &Client, server: Option<api::Name>) -> Result<()> {
+    use tokio::io::AsyncReadExt as _;
+    let mut text = String::new();
+    let path = server.map_or_else(|| path::METRICS.to_owned(), |server| format!("{}/servers/{server}", path::SCRAPE));
+    let mut body = client.download(&path).await?;
+    body.read_to_string(&mut text).await.map_err(|error| Error::failed(format!("metrics broke off: {error}")))?;
+    output::print(&text)
+}
+
+#[derive(Serialize)]
+struct Versions {
+    client: &'static str,
+    cluster: Option<Version>,
+}
+
+/// Show the versions of this binary and of the cluster
+///
+/// Example: roost version -o json
+#[derive(Args)]
+pub struct VersionArgs {
+    /// A Go template: '{{.Server.Version}}'
+    #[arg(short, long, value_name = "TEMPLATE")]
+    pub format: Option<String>,
+    #[command(flatten)]
+    pub how: FormatArgs,
+}
+
+/// `roost version`.
+pub async fn version(client: &Client, VersionArgs { format, how: args }: VersionArgs) -> Result<()> {
+    let versions = Versions { client: env!("CARGO_PKG_VERSION"), cluster: client.get(path::VERSION).await.ok() };
+    if let Some(format) = format {
+        let server = versions.cluster.as_ref().map(|cluster| &cluster.version);
+        let said = serde_json::json!({ "Client": { "Version": versions.client }, "Server": { "Version": server } });
+        return output::print(&Template::parse(&format)?.render(&said)?);
+    }
+    if args.output != Format::Table {
+        return output::print_object(versions, &[], args.output);
+    }
+    let cluster = match &versions.cluster {
+        Some(cluster) => format!("cluster {} runs {}", cluster.cluster, cluster.version),
+        None => "no cluster answers here".to_owned(),
+    };
+    output::print(&format!("roost {}\n{cluster}\n", versions.client))
+}

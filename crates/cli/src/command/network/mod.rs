@@ -1,0 +1,328 @@
+//! Networks beside the cluster's own, and who is in them.
+
+mod addresses;
+mod keys;
+
+use crate::{
+    client::change::{Route, apply_change},
+    docker::ignored_flags::{IgnoredFlags, NetworkFlagSet},
+    output::{self, Column, ListArgs, column, or_dash, wide},
+    parser::flags::DryRunArgs,
+    resource::{self, DeleteArgs, ResourceRef, ShowArgs},
+};
+use api::{
+    Error, Name, Result,
+    network::connectivity::{Hop, PathCheckView},
+    path,
+    resource::{
+        Kind, Network, NetworkType, RecordView, Spec,
+        network::{Bgp, Router},
+    },
+    spec::Attachment,
+};
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::json;
+use std::net::Ipv4Addr;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(AddArgs),
+    Set(SetArgs),
+    /// List networks, the cluster's own first, and whether others can read what their servers send each other
+    ///
+    /// Example: roost network list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show a network
+    ///
+    /// Example: roost network show blue
+    #[command(alias = "inspect")]
+    Show(ShowArgs),
+    /// Delete networks that nobody is in
+    ///
+    /// Example: roost network delete blue
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+    Join(JoinArgs),
+    Leave(LeaveArgs),
+    Check(CheckArgs),
+    /// List the servers' public WireGuard keys with their age, and which servers are behind NAT
+    ///
+    /// Example: roost network keys
+    Keys(ListArgs),
+    Rotate(keys::RotateArgs),
+}
+
+/// Make a network: containers in it reach each other on all its servers, and nobody else reaches them
+///
+/// Example: roost network add blue --subnet 10.9.0.0/24
+#[derive(Args)]
+#[command(alias = "create")]
+pub struct AddArgs {
+    /// Its name
+    pub name: Name,
+    /// How its servers are connected
+    #[arg(
+        long = "type",
+        value_enum,
+        default_value = "vxlan",
+        default_value_if("interface", clap::builder::ArgPredicate::IsPresent, "bridge")
+    )]
+    pub kind: TypeArg,
+    /// The same in docker's words, in which bridge and overlay connect all containers
+    #[arg(short, long, value_name = "DRIVER", hide = true, conflicts_with = "kind")]
+    pub driver: Option<String>,
+    #[command(flatten)]
+    pub unneeded: IgnoredFlags<NetworkFlagSet>,
+    #[command(flatten)]
+    pub addresses: addresses::AddressArgs,
+    /// Only on these servers
+    #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
+    pub servers: Vec<Name>,
+    /// Longest packet in bytes; found out when absent
+    #[arg(long, value_name = "BYTES")]
+    pub mtu: Option<u32>,
+    #[command(flatten)]
+    pub bgp: BgpArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Docker's drivers `bridge` and `overlay` connect all containers, as the type vxlan does here. Other types keep their names.
+fn type_for_driver(name: &str) -> Result<TypeArg> {
+    match name {
+        "bridge" | "overlay" => Ok(TypeArg::Vxlan),
+        "macvlan" => Ok(TypeArg::Bridge),
+        _ => TypeArg::from_str(name, true)
+            .map_err(|_| Error::usage(format!("there is no driver {name}")).hint("see: roost network add --help")),
+    }
+}
+
+/// Who is told of the routes of a network of the type bgp.
+#[derive(Args)]
+pub struct BgpArgs {
+    /// For the type bgp: autonomous system of its servers. Default: 64512
+    #[arg(long = "as", value_name = "NUMBER")]
+    pub number: Option<u32>,
+    /// For the type bgp: a router outside that leads to its containers, and its AS
+    #[arg(long, value_name = "ADDRESS:AS")]
+    pub router: Vec<Router>,
+    /// For the type bgp: servers that pass on what the others tell them, where many would speak with each other
+    #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
+    pub reflectors: Vec<Name>,
+}
+
+impl BgpArgs {
+    /// What was said, beside what was so before.
+    fn apply_to(&self, before: Option<Bgp>) -> Option<Bgp> {
+        if self.number.is_none() && self.router.is_empty() && self.reflectors.is_empty() {
+            return before;
+        }
+        let mut bgp = before.unwrap_or_default();
+        bgp.number = self.number.unwrap_or(bgp.number);
+        if !self.router.is_empty() {
+            bgp.routers.clone_from(&self.router);
+        }
+        if !self.reflectors.is_empty() {
+            bgp.reflectors.clone_from(&self.reflectors);
+        }
+        Some(bgp)
+    }
+}
+
+/// Have a network on other servers, or with shorter packets. Its type and its subnet stay
+///
+/// Example: roost network set blue --servers s1,s2
+#[derive(Args)]
+pub struct SetArgs {
+    /// Its name
+    pub name: Name,
+    /// Only on these servers
+    #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
+    pub servers: Option<Vec<Name>>,
+    /// Longest packet in bytes
+    #[arg(long, value_name = "BYTES")]
+    pub mtu: Option<u32>,
+    #[command(flatten)]
+    pub bgp: BgpArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Types of networks.
+#[derive(Clone, Copy, ValueEnum)]
+pub enum TypeArg {
+    /// Not at all: each container reaches those on its own server; or, with --interface, by their LAN
+    Bridge,
+    /// Layer 2: one subnet across all servers
+    #[value(alias = "overlay")]
+    Vxlan,
+    /// Layer 3: a slice of the subnet for each server, and routes between them; for servers on one link
+    Routed,
+    /// The same, with routes that the servers tell each other and your routers (BGP)
+    Bgp,
+    /// The same by encrypted links (WireGuard), for servers anywhere
+    Wireguard,
+}
+
+/// Have a container or job join a network while it runs
+///
+/// Example: roost network join blue web --ip 10.9.0.5
+#[derive(Args)]
+#[command(visible_alias = "connect")]
+pub struct JoinArgs {
+    /// The network
+    pub network: Name,
+    /// The container, or a job
+    pub container: String,
+    /// Its address there; chosen when absent
+    #[arg(long)]
+    pub ip: Option<Ipv4Addr>,
+    /// A further name that leads to it there
+    #[arg(long, value_name = "NAME")]
+    pub alias: Vec<Name>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Have a container or job leave a network while it runs
+///
+/// Example: roost network leave blue web
+#[derive(Args)]
+#[command(visible_alias = "disconnect")]
+pub struct LeaveArgs {
+    /// The network
+    pub network: Name,
+    /// The container, or a job
+    pub container: String,
+    /// It leaves in any case
+    #[arg(short, long, hide = true)]
+    pub force: bool,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Find the hop that is broken between two servers or containers, and what to do about it; between all servers when none is named
+///
+/// Example: roost network check web db
+#[derive(Args)]
+pub struct CheckArgs {
+    /// A server, a container, a job, or an instance such as web/1
+    #[arg(requires = "to")]
+    pub from: Option<api::Target>,
+    /// Another one
+    pub to: Option<api::Target>,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+const CHECK_COLUMNS: &[Column<PathCheckView>] = &[
+    column("FROM", |way| way.from.clone()),
+    column("TO", |way| way.to.clone()),
+    column("BROKEN", |way| or_dash(way.broken.map(Hop::as_str))),
+    column("WHY", |way| or_dash(way.message.as_ref())),
+    column("WHAT-TO-DO", |way| or_dash(way.hint.as_ref())),
+];
+
+async fn check(client: &Client, args: CheckArgs) -> Result<u8> {
+    let ends = [("from", args.from), ("to", args.to)];
+    let query: Vec<String> = ends.into_iter().filter_map(|(key, end)| Some(format!("{key}={}", end?))).collect();
+    let ways: Vec<PathCheckView> = client.get(&format!("{}?{}", path::CHECK, query.join("&"))).await?;
+    let broken = ways.iter().any(|way| way.broken.is_some());
+    output::list(ways, CHECK_COLUMNS, &args.list)?;
+    Ok(u8::from(broken))
+}
+
+fn spec(view: &RecordView) -> Option<&Network> {
+    match &view.record.spec {
+        Spec::Network(network) => Some(network),
+        _ => None,
+    }
+}
+
+fn encrypted(view: &RecordView) -> &'static str {
+    match spec(view).and_then(|network| network.kind.is_encrypted().or(network.lan.as_ref().map(|_| false))) {
+        None => "-",
+        Some(true) => "yes",
+        Some(false) => "no",
+    }
+}
+
+fn join_names(names: &[Name]) -> String {
+    names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ")
+}
+
+const COLUMNS: &[Column<RecordView>] = &[
+    column("NAME", |view| view.record.name.to_string()),
+    column("TYPE", |view| or_dash(spec(view).map(|network| network.kind))),
+    column("SUBNET", |view| or_dash(spec(view).and_then(|network| network.subnet))),
+    column("SERVERS", |view| match spec(view).map(|network| join_names(&network.servers)) {
+        Some(servers) if !servers.is_empty() => servers,
+        _ => "all".to_owned(),
+    }),
+    column("ENCRYPTED", |view| encrypted(view).to_owned()),
+    column("USED-BY", |view| join_names(&view.used_by)),
+    wide("IPV6", |view| or_dash(spec(view).and_then(|network| network.subnet6))),
+    wide("INTERFACE", |view| or_dash(spec(view).and_then(|network| Some(&network.lan.as_ref()?.interface)))),
+    wide("MTU", |view| or_dash(spec(view).and_then(|network| network.mtu))),
+];
+
+/// Runs a command about networks.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::Set(args) => {
+            let edit = |spec: &mut Network| {
+                spec.servers = args.servers.clone().unwrap_or_else(|| spec.servers.clone());
+                spec.mtu = args.mtu.or(spec.mtu);
+                spec.bgp = args.bgp.apply_to(spec.bgp.take());
+                Ok(())
+            };
+            resource::edit(client, ResourceRef { kind: Kind::Network, name: &args.name }, edit, &args.change).await
+        }
+        Command::List(args) => resource::print_list(client, &path::resources(Kind::Network), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => resource::show(client, Kind::Network, &args).await,
+        Command::Delete(args) => resource::delete(client, Kind::Network, &args).await,
+        Command::Keys(args) => keys::list(client, &args).await,
+        Command::Rotate(args) => keys::rotate(client, args).await,
+        Command::Check(args) => check(client, args).await,
+        Command::Join(JoinArgs { network, container, ip, alias, change }) => {
+            let attachment = Attachment { network, address: ip, aliases: alias };
+            attach(client, &container, &json!({ "attachment": attachment }), &change).await
+        }
+        Command::Leave(LeaveArgs { network, container, force: _, change }) => {
+            attach(client, &container, &json!({ "attachment": { "network": network }, "leave": true }), &change).await
+        }
+    }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    args.unneeded.report()?;
+    let kind = match args.driver.as_deref().map_or(Ok(args.kind), type_for_driver)? {
+        TypeArg::Bridge => NetworkType::Bridge,
+        TypeArg::Vxlan => NetworkType::Vxlan,
+        TypeArg::Routed => NetworkType::Routed,
+        TypeArg::Bgp => NetworkType::Bgp,
+        TypeArg::Wireguard => NetworkType::Wireguard,
+    };
+    let spec = Network {
+        kind,
+        servers: args.servers,
+        mtu: args.mtu,
+        bgp: args.bgp.apply_to(None),
+        ..args.addresses.network(args.driver.as_deref() == Some("macvlan"))?
+    };
+    let code = resource::add(client, ResourceRef { kind: Kind::Network, name: &args.name }, &spec, &args.change).await?;
+    if spec.lan.is_some_and(|lan| lan.ip_range.is_none()) {
+        crate::output::message::note(
+            "containers may get addresses that other hosts of the LAN have: --ip-range keeps them apart",
+        );
+    }
+    Ok(code)
+}
+
+async fn attach(client: &Client, container: &str, body: &serde_json::Value, change: &DryRunArgs) -> Result<u8> {
+    let path = format!("{}/{}/networks", path::CONTAINERS, path::segment(container));
+    apply_change(client, Route::post(&path), body, change.dry_run).await
+}

@@ -1,0 +1,270 @@
+//! Servers: added, listed, drained, changed, removed.
+
+mod add;
+mod check;
+mod cloud_init;
+mod confirm;
+mod delete;
+mod destination;
+mod facts;
+mod host_key;
+mod preflight;
+mod remote;
+mod software;
+mod ssh;
+
+pub use cloud_init::user_data;
+
+use crate::{
+    client::change::{Route, apply_change, send_dry_run},
+    output::{self, Column, Format, ListArgs, column, message, or_dash, wide},
+    parser::{
+        flags::{ChangeArgs, DryRunArgs},
+        values::PairArg,
+    },
+    progress::{self, WaitOptions, WaitState},
+    resource,
+};
+use api::{
+    Error, Name, Result,
+    cluster::server::Liveness,
+    path,
+    view::{ChangeSummary, ContainerView, ServerView},
+};
+use clap::{Args, Subcommand};
+use http::Method;
+use std::collections::BTreeMap;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum ServerCommand {
+    Add(add::AddArgs),
+    Check(check::CheckArgs),
+    /// List servers
+    ///
+    /// Example: roost server list -o wide
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    Show(ShowArgs),
+    /// Move a server's instances away, and give it no new ones
+    ///
+    /// Example: roost server drain s2
+    Drain(DrainArgs),
+    /// Let a server take instances again
+    ///
+    /// Example: roost server undrain s2
+    Undrain(DrainArgs),
+    Set(SetArgs),
+    SetSubnet(SetSubnetArgs),
+    #[command(visible_alias = "rm")]
+    Delete(delete::DeleteArgs),
+}
+
+/// Show a server
+///
+/// Example: roost server show s2
+#[derive(Args)]
+pub struct ShowArgs {
+    /// Its name
+    pub name: Name,
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
+    pub output: Format,
+}
+
+/// Which server, and how long it is waited for.
+#[derive(Args)]
+pub struct DrainArgs {
+    /// Its name
+    pub name: Name,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Set a server's labels; an empty value removes one
+///
+/// Example: roost server set s2 disk=ssd
+#[derive(Args)]
+pub struct SetArgs {
+    /// Its name
+    pub name: Name,
+    /// Labels
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    pub labels: Vec<PairArg>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Set the addresses of a server's containers
+///
+/// Example: roost server set-subnet s1 10.0.4.0/24
+#[derive(Args)]
+pub struct SetSubnetArgs {
+    /// [server] subnet; without a server, the one this is typed on
+    #[arg(required = true, num_args = 1..=2)]
+    pub words: Vec<String>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+fn state(server: &ServerView) -> String {
+    match server.liveness {
+        Liveness::Alive if server.spec.draining => "draining",
+        Liveness::Alive => "up",
+        Liveness::AgentAway => "agent away",
+        Liveness::Lost => "lost",
+        Liveness::Unknown => "unknown",
+    }
+    .to_owned()
+}
+
+const COLUMNS: &[Column<ServerView>] = &[
+    column("NAME", |server| server.spec.name.to_string()),
+    column("STATE", state),
+    column("ADDRESS", |server| server.spec.address.to_string()),
+    column("SUBNET", |server| server.spec.subnet.to_string()),
+    column("ROLE", |server| if server.spec.manager { "manager" } else { "server" }.to_owned()),
+    column("INSTANCES", |server| server.instances.to_string()),
+    column("CORES", |server| server.spec.facts.cpu.to_string()),
+    column("MEMORY", |server| format!("{} of {}", server.usage.memory, server.spec.facts.memory)),
+    column("VERSION", |server| server.spec.facts.version.clone()),
+    wide("RESERVED", |server| server.reserved_memory.to_string()),
+    wide("OS", |server| server.spec.facts.os.clone()),
+    wide("KERNEL", |server| server.spec.facts.kernel.clone()),
+    wide("CGROUPS", |server| server.spec.facts.cgroups.clone()),
+    wide("LABELS", labels),
+    wide("PROBLEMS", |server| or_dash(server.problems.first())),
+];
+
+fn labels(server: &ServerView) -> String {
+    let all: Vec<_> = server.spec.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    if all.is_empty() { "-".to_owned() } else { all.join(",") }
+}
+
+fn server_path(name: &Name) -> String {
+    format!("{}/{name}", path::SERVERS)
+}
+
+/// Runs a server command.
+pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
+    match command {
+        ServerCommand::List(args) => resource::print_list(client, path::SERVERS, COLUMNS, &args).await.map(|()| 0),
+        ServerCommand::Show(args) => {
+            output::print_object(client.get::<ServerView>(&server_path(&args.name)).await?, &[], args.output).map(|()| 0)
+        }
+        ServerCommand::Drain(args) => drain(client, args).await,
+        ServerCommand::Undrain(args) => undrain(client, args).await,
+        ServerCommand::Set(args) => set(client, args).await,
+        ServerCommand::SetSubnet(args) => set_subnet(client, args).await,
+        ServerCommand::Add(args) => resumable(add::run(client, args)).await,
+        ServerCommand::Check(args) => resumable(check::run(client, args)).await,
+        ServerCommand::Delete(args) => resumable(delete::run(client, args)).await,
+    }
+}
+
+/// Drops the work on Ctrl-C, which closes its SSH connection and removes its temporary files.
+async fn resumable(work: impl Future<Output = Result<u8>>) -> Result<u8> {
+    let mut interrupt = crate::terminal::interrupt::Interrupt::listen()?;
+    tokio::select! {
+        biased;
+        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted").hint(confirm::RESUME_HINT)),
+        done = Box::pin(work) => done,
+    }
+}
+
+async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
+    let order = format!("{}/drain", server_path(&args.name));
+    if args.change.dry_run {
+        return send_dry_run(client, Route::post(&order), &()).await;
+    }
+    client.send::<(), ChangeSummary>(Method::POST, &order, &()).await?;
+    if args.change.detach {
+        return Ok(0);
+    }
+    let watch = format!("{}?watch=true", path::CONTAINERS);
+    let timeout = args.change.timeout.duration();
+    let name = args.name.clone();
+    let empty = move |all: &Vec<ContainerView>| {
+        let left = all.iter().filter(|container| container.job.is_some() && container.server.as_ref() == Some(&name));
+        let left: Vec<&str> = left.map(|container| container.name.as_str()).collect();
+        match u32::try_from(left.len()).unwrap_or(u32::MAX) {
+            0 => WaitState::Reached,
+            total => {
+                WaitState::Pending { done: 0, total, message: format!("{}; see: roost why {}", format_remaining(&left), left[0]) }
+            }
+        }
+    };
+    let drained = progress::wait_until(client, WaitOptions { name: args.name.as_str(), path: &watch, timeout }, empty);
+    let (left, took) = tokio::select! {
+        drained = drained => drained?,
+        error = wait_for_undrain(client, &args.name) => return Err(error?),
+    };
+    message::done(&format!("{} drained in {:.1} s", args.name, took.as_secs_f32()));
+    let stays = left.unwrap_or_default().iter().filter(|container| container.server.as_ref() == Some(&args.name)).count();
+    if stays > 0 {
+        let stay =
+            if stays == 1 { "1 container of no job stays".to_owned() } else { format!("{stays} containers of no job stay") };
+        message::note(&format!("  {stay} on it"));
+    }
+    Ok(0)
+}
+
+/// So many are named of those that are waited for.
+const MAX_NAMES_SHOWN: usize = 3;
+
+fn format_remaining(names: &[&str]) -> String {
+    let more = names.len().saturating_sub(MAX_NAMES_SHOWN);
+    let some = names[..names.len() - more].join(", ");
+    if more == 0 { format!("{some} still there") } else { format!("{some} and {more} more still there") }
+}
+
+/// Until somebody lets the server take instances again.
+async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
+    let watch = format!("{}?watch=true", server_path(name));
+    let mut seen = client.lines::<ServerView>(Method::GET, &watch, None, &[]).await?;
+    while let Some(server) = seen.next().await.transpose()? {
+        if !server.spec.draining {
+            return Ok(Error::conflict(format!("{name} takes instances again: somebody has undrained it")));
+        }
+    }
+    std::future::pending().await
+}
+
+async fn undrain(client: &Client, args: DrainArgs) -> Result<u8> {
+    apply_change(client, Route::post(&format!("{}/undrain", server_path(&args.name))), &(), args.change.dry_run).await
+}
+
+async fn set(client: &Client, args: SetArgs) -> Result<u8> {
+    let labels: BTreeMap<_, _> = args
+        .labels
+        .iter()
+        .map(|PairArg(key, value)| (key.clone(), Some(value.clone()).filter(|value| !value.is_empty())))
+        .collect();
+    // A dry run reports that nothing would change, so it is not strict.
+    let path = format!("{}{}", server_path(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
+    apply_change(client, Route::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
+}
+
+async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {
+    let (name, subnet) = match args.words.as_slice() {
+        [name, subnet] => (Name::parse("server", name)?, subnet),
+        [subnet] => (this_server(client).await?, subnet),
+        _ => return Err(Error::usage("write a server and a subnet, as in: roost server set-subnet s1 10.0.4.0/24")),
+    };
+    if !subnet.contains('/') {
+        return Err(Error::usage(format!("{subnet:?} is not a subnet: write an address and a prefix, as in 10.0.4.0/24")));
+    }
+    apply_change(client, Route::patch(&server_path(&name)), &serde_json::json!({ "subnet": subnet }), args.change.dry_run).await
+}
+
+/// The server whose host name is this machine's, else the only one there is.
+async fn this_server(client: &Client) -> Result<Name> {
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    let host = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
+    let own = servers.iter().find(|server| server.spec.name.as_str() == host);
+    match (own, servers.as_slice()) {
+        (Some(server), _) => Ok(server.spec.name.clone()),
+        (None, [only]) => Ok(only.spec.name.clone()),
+        _ => Err(Error::usage("say which server: roost server set-subnet <server> <subnet>")),
+    }
+}

@@ -1,0 +1,317 @@
+//! Services that containers and jobs offer to others, and checks of them.
+
+mod probe;
+
+use crate::{
+    client::change::{Route, apply_change},
+    output::{self, Column, ListArgs, column, or_dash, wide},
+    parser::{flags::DryRunArgs, values::PortNumberArg},
+};
+use api::{
+    Error, Name, Result, Span, path,
+    spec::{HealthCheck, Offer, OfferChange, Probe},
+    view::{ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView},
+};
+use clap::{Args, Subcommand, ValueEnum};
+use probe::{RequestArgs, VerifyArgs, external_check_request, probe_from_args};
+use std::str::FromStr;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum ServiceCommand {
+    Add(AddArgs),
+    Publish(PublishArgs),
+    /// Withdraw a service that was published by its address
+    ///
+    /// Example: roost service unpublish minio
+    Unpublish {
+        /// The service
+        service: Name,
+    },
+    /// List services with their checks, and whether others are led to them
+    ///
+    /// Example: roost service list, roost service list c1
+    #[command(visible_alias = "ls")]
+    List(ServiceListArgs),
+    /// Withdraw a service of a container or job; all of them, when none is named
+    ///
+    /// Example: roost service delete c1 wordpress
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// [server:]container, or a job
+        target: String,
+        /// The service
+        service: Option<Name>,
+        #[command(flatten)]
+        change: DryRunArgs,
+    },
+}
+
+/// Make a service outside of the cluster's containers known to all endpoints
+///
+/// Example: roost service publish minio 10.0.7.10:9000
+#[derive(Args)]
+pub struct PublishArgs {
+    /// The name that others find it under
+    pub service: Name,
+    /// Where it is
+    #[arg(value_name = "HOST:PORT")]
+    pub address: HostPortArg,
+    /// Attach a tag, which may be any text; can be repeated
+    #[arg(short, long, value_name = "TEXT")]
+    pub tag: Vec<String>,
+}
+
+/// Offer a service of a container or job: others find it by name while it runs and is well
+///
+/// Several may offer one service. Its name then leads to each in turn.
+///
+/// Example: roost service add c1 wordpress 80
+#[derive(Args)]
+pub struct AddArgs {
+    /// [server:]container, or a job
+    pub target: String,
+    /// The name that others find it under
+    pub service: Name,
+    /// The port that it is served at
+    pub port: PortNumberArg,
+    /// Attach a tag, which may be any text, such as a Traefik rule; can be repeated
+    #[arg(short, long, value_name = "TEXT")]
+    pub tag: Vec<String>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Whose are to be listed.
+#[derive(Args)]
+pub struct ServiceListArgs {
+    /// Only those of this container or job
+    pub target: Option<String>,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+#[derive(Subcommand)]
+pub enum CheckCommand {
+    Add(CheckArgs),
+    Publish(PublishCheckArgs),
+    /// Remove a check that was published by its address
+    ///
+    /// Example: roost check unpublish minio-check
+    Unpublish {
+        /// The check
+        check: Name,
+    },
+    /// List checks, and how they went last
+    ///
+    /// Example: roost check list c1
+    #[command(visible_alias = "ls")]
+    List(ServiceListArgs),
+    /// Remove a check
+    ///
+    /// Example: roost check delete c1 mycheck
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// [server:]container, or a job
+        target: String,
+        /// The check
+        check: Name,
+        #[command(flatten)]
+        change: DryRunArgs,
+    },
+}
+
+/// Check a container or job: while a check fails, nobody is led to its services
+///
+/// Example: roost check add c1 mycheck tcp 80, roost check add c1 mycheck http mywordpress.org
+#[derive(Args)]
+pub struct CheckArgs {
+    /// [server:]container, or a job
+    pub target: String,
+    /// The name of the check
+    pub check: Name,
+    /// What is tried
+    pub kind: CheckKind,
+    /// A port; for http a URL (http or https), a host name or a path; for grpc PORT or PORT/SERVICE; for command a command line in quotes
+    pub what: String,
+    /// For http: status codes that pass. Default: 200 to 399
+    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    pub status: Vec<u16>,
+    /// For http: text that the body must contain
+    #[arg(long, value_name = "TEXT")]
+    pub body: Option<String>,
+    #[command(flatten)]
+    pub request: RequestArgs,
+    /// Time between two tries
+    #[arg(long, value_name = "DURATION", default_value = "5s")]
+    pub interval: Span,
+    /// Time a try may take
+    #[arg(long, value_name = "DURATION", default_value = "3s")]
+    pub timeout: Span,
+    /// Failures in a row after which it fails
+    #[arg(long, value_name = "COUNT", default_value = "1")]
+    pub retries: u32,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Have all endpoints check something outside of the cluster's containers. While it fails, nobody is led to services at its address
+///
+/// Example: roost check publish minio-check tcp 10.0.7.10:9000
+#[derive(Args)]
+pub struct PublishCheckArgs {
+    /// The name of the check
+    pub check: Name,
+    /// What is tried
+    pub kind: CheckKind,
+    /// Where: an address with its port; for http also a URL; for grpc also HOST:PORT/SERVICE
+    #[arg(value_name = "HOST:PORT")]
+    pub target: String,
+    #[command(flatten)]
+    pub request: RequestArgs,
+    #[command(flatten)]
+    pub verify: VerifyArgs,
+    /// Time between two tries. Default: 5s
+    #[arg(long, value_name = "DURATION")]
+    pub interval: Option<Span>,
+    /// Time a try may take. Default: 3s
+    #[arg(long, value_name = "DURATION")]
+    pub timeout: Option<Span>,
+}
+
+/// Where something outside of the cluster's containers is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostPortArg {
+    /// An address or a host name.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl FromStr for HostPortArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        match text.rsplit_once(':') {
+            Some((host, port)) if !host.is_empty() => Ok(Self { host: host.to_owned(), port: port.parse::<PortNumberArg>()?.0 }),
+            _ => Err(Error::usage(format!("{text:?} is no address with a port: write it as in 10.0.7.10:9000"))),
+        }
+    }
+}
+
+/// What a check tries.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum CheckKind {
+    /// A TCP connection to a port
+    Tcp,
+    /// A request that is answered with status 200 to 399
+    Http,
+    /// An http check that connects with TLS
+    Https,
+    /// A request of the gRPC health protocol that is answered with SERVING
+    Grpc,
+    /// A command in the container that exits with 0
+    Command,
+}
+
+const COLUMNS: &[Column<ServiceView>] = &[
+    column("KIND", |row| if row.kind == ServiceKind::Service { "service" } else { "check" }.to_owned()),
+    column("NAME", |row| row.name.clone()),
+    column("CONTAINER", |row| or_dash(row.container.as_ref())),
+    column("SERVER", |row| or_dash(row.server.as_ref())),
+    column("ADDRESS", |row| or_dash(row.address.clone().or_else(|| row.probe.as_ref().map(format_probe)))),
+    column("STATE", |row| or_dash(row.state.map(api::report::CheckState::as_str))),
+    column("MESSAGE", |row| or_dash(row.output.as_ref())),
+    wide("TAGS", |row| row.tags.join(", ")),
+];
+
+/// What a check tries, as it is typed.
+fn format_probe(probe: &Probe) -> String {
+    match probe {
+        Probe::Tcp(port) => format!("tcp {port}"),
+        Probe::Http { port, path, host, options } => match host {
+            _ if options.tls => format!("http https://{}:{port}{path}", host.as_deref().unwrap_or_default()),
+            Some(host) => format!("http http://{host}:{port}{path}"),
+            None => format!("http :{port}{path}"),
+        },
+        Probe::Grpc { port, service, tls } => {
+            let target = format!("grpc {port}/{service}");
+            format!("{}{}", target.trim_end_matches('/'), if *tls { " --tls" } else { "" })
+        }
+        Probe::Command(words) => words.join(" "),
+        Probe::Off => "-".to_owned(),
+    }
+}
+
+/// Runs a command about services.
+pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
+    match command {
+        ServiceCommand::Add(args) => {
+            let offer = Offer { port: args.port.0, tags: args.tag };
+            update_offers(client, &args.target, &OfferChange::Service { name: args.service, offer }, args.change).await
+        }
+        ServiceCommand::Publish(PublishArgs { service: name, address: HostPortArg { host, port }, tag }) => {
+            publish(
+                client,
+                &PublishRequest { name, host, port, check: None, tags: tag, options: ExternalCheckOptions::default() },
+            )
+            .await
+        }
+        ServiceCommand::Unpublish { service } => withdraw(client, ServiceKind::Service, &service).await,
+        // `roost service list` shows all there is to know; a container's are only its services.
+        ServiceCommand::List(args) => {
+            let kind = args.target.is_some().then_some(ServiceKind::Service);
+            list(client, args, kind).await
+        }
+        ServiceCommand::Delete { target, service, change: how } => {
+            update_offers(client, &target, &OfferChange::WithdrawService(service), how).await
+        }
+    }
+}
+
+/// Runs a command about checks.
+pub async fn run_check(client: &Client, command: CheckCommand) -> Result<u8> {
+    match command {
+        CheckCommand::Add(args) => {
+            let CheckArgs { interval, timeout, retries, .. } = args;
+            let check = HealthCheck { interval, timeout, retries, ..HealthCheck::new(probe_from_args(&args)?) };
+            update_offers(client, &args.target, &OfferChange::Check { name: args.check, check }, args.change).await
+        }
+        CheckCommand::Publish(args) => publish(client, &external_check_request(args)?).await,
+        CheckCommand::Unpublish { check } => withdraw(client, ServiceKind::Check, &check).await,
+        CheckCommand::List(args) => list(client, args, Some(ServiceKind::Check)).await,
+        CheckCommand::Delete { target, check, change: how } => {
+            update_offers(client, &target, &OfferChange::WithdrawCheck(check), how).await
+        }
+    }
+}
+
+async fn publish(client: &Client, request: &PublishRequest) -> Result<u8> {
+    apply_change(client, Route::post(path::SERVICES), request, false).await
+}
+
+async fn withdraw(client: &Client, kind: ServiceKind, name: &Name) -> Result<u8> {
+    let kind = if kind == ServiceKind::Service { "service" } else { "check" };
+    apply_change(client, Route::delete(&format!("{}/{name}?kind={kind}", path::SERVICES)), &(), false).await
+}
+
+async fn update_offers(client: &Client, target: &str, offering: &OfferChange, how: DryRunArgs) -> Result<u8> {
+    let path = format!("{}/{}/offers", path::CONTAINERS, path::segment(target));
+    apply_change(client, Route::post(&path), offering, how.dry_run).await
+}
+
+async fn list(client: &Client, args: ServiceListArgs, kind: Option<ServiceKind>) -> Result<u8> {
+    crate::resource::filter_names::check_server_filter(client, &args.list).await?;
+    if let Some(target) = &args.target {
+        crate::resource::filter_names::resolve_workload(client, target).await?;
+    }
+    let mut all: Vec<ServiceView> = client.get(path::SERVICES).await?;
+    let own = args.target.as_deref().map(|target| target.split_once(':').map_or(target, |(_, name)| name));
+    all.retain(|row| kind.is_none_or(|kind| row.kind == kind) && own.is_none_or(|own| belongs_to(row, own)));
+    output::list(all, COLUMNS, &args.list).map(|()| 0)
+}
+
+/// A job's name means each of its instances.
+fn belongs_to(row: &ServiceView, name: &str) -> bool {
+    let container = row.container.as_deref().unwrap_or_default();
+    container == name || container.split_once('/').is_some_and(|(job, _)| job == name)
+}

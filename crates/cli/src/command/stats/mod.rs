@@ -1,0 +1,226 @@
+//! `stats` and `top`: use of resources.
+
+mod history;
+mod select;
+
+use crate::{
+    output::{self, Column, ListArgs, column, go_template::Template, or_dash, wide},
+    parser::time::TimeArg,
+};
+use api::{
+    Result, Timestamp, path,
+    report::InstanceStats,
+    view::{ContainerView, StatsView},
+};
+use clap::Args;
+use serde::Serialize;
+use std::{collections::BTreeMap, io::IsTerminal, time::Duration};
+use wire::client::Client;
+
+/// Show the CPU, memory and network use of containers and jobs
+///
+/// The CPU is measured over half a second. A job stands for all of its instances.
+///
+/// Example: roost stats web --since 1h
+#[derive(Args)]
+pub struct StatsArgs {
+    /// Only these containers, jobs, or servers written as s2:
+    pub names: Vec<String>,
+    /// Those that do not run as well, which use nothing
+    #[arg(short, long)]
+    pub all: bool,
+    /// What was used since then, instead of now: 1h, 2026-01-31T08:00:00Z. Two hours are remembered, while the agent runs
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["all", "format", "watch"])]
+    pub since: Option<TimeArg>,
+    /// Once, which it is unless --watch says otherwise
+    #[arg(long)]
+    pub no_stream: bool,
+    /// Leave nothing out; nothing ever is
+    #[arg(long)]
+    pub no_trunc: bool,
+    /// A Go template for each: '{{.Name}} {{.CPUPerc}} {{.MemUsage}}', json
+    #[arg(long, value_name = "TEMPLATE")]
+    pub format: Option<String>,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+/// Watch the containers that use the most CPU or memory
+///
+/// Example: roost top
+#[derive(Args)]
+pub struct TopArgs {
+    /// Show so many times; for ever on a terminal, once otherwise, when absent
+    #[arg(short = 'n', long)]
+    pub times: Option<u32>,
+    /// Sort by cpu or memory
+    #[arg(long, default_value = "cpu", value_parser = ["cpu", "memory"])]
+    pub by: String,
+}
+
+/// Time over which processor use is measured.
+const CPU_WINDOW: Duration = Duration::from_millis(500);
+/// Time between two screens of `top`.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    now: StatsView,
+    cpu_percent: f64,
+}
+
+const COLUMNS: &[Column<Row>] = &[
+    column("NAME", |row| row.now.name.clone()),
+    column("SERVER", |row| row.now.server.to_string()),
+    column("CPU", |row| format!("{:.1}%", row.cpu_percent)),
+    column("MEMORY", |row| row.now.stats.memory.to_string()),
+    column("LIMIT", |row| or_dash(row.now.memory_limit)),
+    column("PIDS", |row| row.now.stats.pids.to_string()),
+    column("RECEIVED", |row| row.now.stats.received.to_string()),
+    column("SENT", |row| row.now.stats.sent.to_string()),
+    wide("CPU-SECONDS", cpu_seconds),
+];
+
+#[allow(clippy::cast_precision_loss)]
+fn cpu_seconds(row: &Row) -> String {
+    format!("{:.2}", row.now.stats.cpu_micros as f64 / 1e6)
+}
+
+/// Two looks, a window apart: use of the processor is the difference.
+async fn measure(client: &Client) -> Result<Vec<Row>> {
+    let before: Vec<StatsView> = client.get(path::STATS).await?;
+    tokio::time::sleep(CPU_WINDOW).await;
+    let after: Vec<StatsView> = client.get(path::STATS).await?;
+    let before: BTreeMap<_, _> = before.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
+    let row = |now: StatsView| {
+        let earlier = before.get(&(now.name.clone(), now.server.clone()));
+        let cpu_percent = earlier.map_or(0.0, |earlier| cpu_usage_percent(earlier, &now));
+        Row { now, cpu_percent }
+    };
+    Ok(after.into_iter().map(row).collect())
+}
+
+/// Containers that do not run. One without a place has no server that could say so.
+async fn stopped_rows(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
+    let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+    all.retain(|container| !running.iter().any(|row| row.now.name == container.name));
+    let at = Timestamp(base::env::now_millis());
+    let row = |container: ContainerView| {
+        let (stats, memory_limit) = (InstanceStats::default(), container.limits.memory);
+        let now = StatsView { name: container.name, server: container.server?, stats, memory_limit, at, samples: Vec::new() };
+        Some(Row { now, cpu_percent: 0.0 })
+    };
+    Ok(all.into_iter().filter_map(row).collect())
+}
+
+/// Share of one core between two looks.
+#[allow(clippy::cast_precision_loss)]
+fn cpu_usage_percent(earlier: &StatsView, now: &StatsView) -> f64 {
+    let micros = now.stats.cpu_micros.saturating_sub(earlier.stats.cpu_micros) as f64;
+    let millis = now.at.since(earlier.at).0.max(1) as f64;
+    micros / millis / 10.0
+}
+
+/// One as templates know it.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TemplateRow {
+    name: String,
+    container: String,
+    #[serde(rename = "ID")]
+    id: String,
+    #[serde(rename = "CPUPerc")]
+    cpu: String,
+    mem_usage: String,
+    mem_perc: String,
+    #[serde(rename = "NetIO")]
+    net: String,
+    #[serde(rename = "PIDs")]
+    pids: u32,
+    server: String,
+}
+
+/// What stands above columns that are not called like their field.
+const HEADINGS: &[(&str, &str)] = &[
+    ("ID", "CONTAINER ID"),
+    ("CPUPerc", "CPU %"),
+    ("MemUsage", "MEM USAGE / LIMIT"),
+    ("MemPerc", "MEM %"),
+    ("NetIO", "NET I/O"),
+];
+
+impl TemplateRow {
+    #[allow(clippy::cast_precision_loss)]
+    fn from_row(row: &Row) -> Self {
+        let (now, stats) = (&row.now, &row.now.stats);
+        let part =
+            now.memory_limit.filter(|limit| limit.0 > 0).map_or(0.0, |limit| stats.memory.0 as f64 * 100.0 / limit.0 as f64);
+        Self {
+            name: now.name.clone(),
+            container: now.name.clone(),
+            id: now.name.clone(),
+            cpu: format!("{:.2}%", row.cpu_percent),
+            mem_usage: format!("{} / {}", stats.memory, or_dash(now.memory_limit)),
+            mem_perc: format!("{part:.2}%"),
+            net: format!("{} / {}", stats.received, stats.sent),
+            pids: stats.pids,
+            server: now.server.to_string(),
+        }
+    }
+}
+
+/// `roost stats`.
+pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
+    if let Some(TimeArg(since)) = args.since {
+        let names = if args.names.is_empty() { Vec::new() } else { select::containers(client, &args.names).await? };
+        let is_none_selected = names.is_empty() && !args.names.is_empty();
+        let all = if is_none_selected { Vec::new() } else { history::fetch_history(client, &names, since).await? };
+        return history::print_history(all, &args.list);
+    }
+    let template = Template::from_flag(args.format.as_deref())?;
+    loop {
+        let mut rows = measure(client).await?;
+        if args.all {
+            rows.extend(stopped_rows(client, &rows).await?);
+        }
+        if !args.names.is_empty() {
+            let names = select::containers(client, &args.names).await?;
+            rows.retain(|row| names.contains(&row.now.name));
+        }
+        match &template {
+            Some(template) => {
+                let all: Vec<_> = rows.iter().map(TemplateRow::from_row).collect();
+                output::print(&template.render_list(&all, HEADINGS)?)?;
+            }
+            None => output::list(rows, COLUMNS, &args.list)?,
+        }
+        if !args.list.watch || args.no_stream {
+            return Ok(());
+        }
+        output::print("\n")?;
+    }
+}
+
+/// `roost top`.
+pub async fn top(client: &Client, args: TopArgs) -> Result<()> {
+    let terminal = std::io::stdout().is_terminal();
+    let mut left = args.times.unwrap_or(if terminal { u32::MAX } else { 1 });
+    while left > 0 {
+        let mut rows = measure(client).await?;
+        if args.by == "memory" {
+            rows.sort_by_key(|row| std::cmp::Reverse(row.now.stats.memory));
+        } else {
+            rows.sort_by(|a, b| b.cpu_percent.total_cmp(&a.cpu_percent));
+        }
+        if terminal {
+            output::print("\u{1b}[2J\u{1b}[H")?;
+        }
+        output::list(rows, COLUMNS, &ListArgs::default())?;
+        left -= 1;
+        if left > 0 {
+            tokio::time::sleep(REFRESH_INTERVAL).await;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! `token create --role`: tokens for the API.
+
+use crate::{
+    client::change::print_planned_action,
+    output::{self, message},
+};
+use api::{
+    Error, Kind, Result, Span,
+    cluster::access::{ApiAddress, ApiGrant, Role},
+    path,
+    view::Token,
+};
+use clap::Args;
+use http::Method;
+use serde::de::IgnoredAny;
+use std::io::IsTerminal as _;
+use wire::client::Client;
+
+#[derive(Args)]
+pub struct BearerArgs {
+    /// For the API, with this role: admin, read, metrics or deploy:<job>
+    #[arg(long, conflicts_with_all = ["uses", "registry", "cloud_init"])]
+    role: Option<Role>,
+    /// Print the link that adds a context, instead of the bare token
+    #[arg(long, requires = "role")]
+    link: bool,
+    /// Who or what uses it
+    #[arg(long, requires = "role", value_name = "TEXT")]
+    description: Option<String>,
+    /// A further address at which its user reaches the manager; it goes into the link and the manager's certificate
+    #[arg(long = "address", requires = "role", value_name = "HOST[:PORT]")]
+    addresses: Vec<ApiAddress>,
+    /// Where a deploy role may push; team/<job>* when absent
+    #[arg(long = "repository", requires = "role", value_name = "NAME[*]")]
+    repositories: Vec<String>,
+}
+
+impl BearerArgs {
+    /// Whether an API token is asked for.
+    pub const fn is_requested(&self) -> bool {
+        self.role.is_some()
+    }
+}
+
+/// Makes the token and prints it.
+pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_run: bool) -> Result<u8> {
+    let BearerArgs { role, link, description, addresses, repositories } = args;
+    let role = role.ok_or_else(|| Error::usage("an API token needs --role"))?;
+    if dry_run {
+        return print_planned_action(&format!("make a token with the role {role}"));
+    }
+    let grant = ApiGrant { role, description: description.unwrap_or_default(), repositories, addresses };
+    let token: Token = client.send(Method::POST, path::TOKENS, &serde_json::json!({"valid": valid, "api": grant})).await?;
+    let made = token.api.ok_or_else(|| Error::failed("the manager made no API token"))?;
+    let line = made.link.unwrap_or_default();
+    output::print(&format!("{}\n", if link { line.clone() } else { token.token.unwrap_or_default() }))?;
+    message::note(&format!("token {}   role {}   expires {}   it is shown only once", token.id, grant.role, token.expires));
+    if let Role::Deploy(job) = &grant.role {
+        message::note(&format!("  it may push to {}", made.grant.repositories.join(", ")));
+        // No error: a job's first image is pushed before the job exists.
+        if client.get::<IgnoredAny>(&format!("{}/{job}", path::JOBS)).await.is_err_and(|error| error.kind == Kind::NotFound) {
+            message::note(&format!("  there is no job {job} yet"));
+        }
+    }
+    // Not in the log of a script.
+    if !link && std::io::stdout().is_terminal() && std::io::stderr().is_terminal() {
+        message::note(&format!("  on another machine: roost context add {line}"));
+    }
+    Ok(0)
+}

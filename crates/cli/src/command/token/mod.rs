@@ -1,0 +1,110 @@
+//! Tokens: those servers join with, those of the registry, and those of the API.
+
+mod api_token;
+
+use crate::{
+    client::change::{Route, print_planned_action, send_dry_run},
+    output::{self, Column, ListArgs, column, or_dash},
+    parser::flags::DryRunArgs,
+};
+use api::{Result, Span, image::registry::Access, path, view::Token};
+use clap::{Args, Subcommand};
+use http::Method;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum TokenCommand {
+    Create(CreateArgs),
+    /// List tokens; their secrets are not kept
+    ///
+    /// Example: roost token list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Revoke a token
+    ///
+    /// Example: roost token revoke 1f2e3d4c5b6a
+    #[command(visible_alias = "rm")]
+    Revoke {
+        /// As in the list
+        id: String,
+        #[command(flatten)]
+        change: DryRunArgs,
+    },
+}
+
+/// Make a token and print it: one that servers join with, one for the registry, or one for the API
+///
+/// For a laptop, a pipeline or Prometheus: roost token create --role read --expires 30d --link
+///
+/// The registry takes it as password of any user: roost token create --registry --push | docker login -u token --password-stdin
+/// 127.0.0.1:7445
+///
+/// Example: roost join $(roost token create)
+#[derive(Args)]
+pub struct CreateArgs {
+    /// How long it is good for; 24h when absent, 90d for the API, a year for the registry
+    #[arg(long, visible_alias = "expires", value_name = "DURATION")]
+    pub valid: Option<Span>,
+    /// How many servers may use it
+    #[arg(long, default_value_t = 1)]
+    pub uses: u32,
+    /// For the cluster's registry, to pull
+    #[arg(long, conflicts_with = "uses")]
+    pub registry: bool,
+    /// For the cluster's registry, to pull, push and delete
+    #[arg(long, requires = "registry")]
+    pub push: bool,
+    /// Print cloud-init user data that installs Roost on a new machine and joins it with this token
+    #[arg(long, conflicts_with = "registry")]
+    pub cloud_init: bool,
+    #[command(flatten)]
+    pub bearer: api_token::BearerArgs,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+const COLUMNS: &[Column<Token>] = &[
+    column("ID", |token| token.id.clone()),
+    column("EXPIRES", |token| token.expires.to_string()),
+    column("USES-LEFT", |token| if token.uses_left == 0 { String::new() } else { token.uses_left.to_string() }),
+    column("FOR", |token| match token.registry {
+        None => token.api.as_ref().map_or_else(|| "joining".to_owned(), |api| api.grant.role.to_string()),
+        Some(access) => format!("registry, to {access:?}").to_lowercase(),
+    }),
+    column("LAST-USED", |token| token.api.as_ref().map(|api| or_dash(api.last_used)).unwrap_or_default()),
+    column("DESCRIPTION", |token| token.api.as_ref().map(|api| api.grant.description.clone()).unwrap_or_default()),
+];
+
+/// Runs a token command.
+pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
+    match command {
+        TokenCommand::Create(args) if args.bearer.is_requested() => {
+            api_token::create(client, args.bearer, args.valid, args.change.dry_run).await
+        }
+        TokenCommand::Create(args) if args.change.dry_run && args.registry => {
+            print_planned_action("make a token for the registry")
+        }
+        TokenCommand::Create(args) if args.change.dry_run => {
+            print_planned_action(&format!("make a token for {} servers", args.uses))
+        }
+        TokenCommand::Create(args) => {
+            let access = if args.push { Access::Push } else { Access::Pull };
+            let registry = args.registry.then_some(access);
+            let grant = serde_json::json!({"valid": args.valid, "uses": args.uses, "registry": registry});
+            let token: Token = client.send(Method::POST, path::TOKENS, &grant).await?;
+            if args.cloud_init {
+                return output::print(&super::server::user_data(client, &token.token.unwrap_or_default()).await?).map(|()| 0);
+            }
+            output::print(&(token.token.unwrap_or_default() + "\n")).map(|()| 0)
+        }
+        TokenCommand::List(args) => output::list(client.get::<Vec<Token>>(path::TOKENS).await?, COLUMNS, &args).map(|()| 0),
+        TokenCommand::Revoke { id, change } => {
+            let path = format!("{}/{}", path::TOKENS, path::segment(&id));
+            if change.dry_run {
+                return send_dry_run(client, Route::delete(&path), &()).await;
+            }
+            // No further request follows: the token may have been our own.
+            client.send::<_, api::view::ChangeSummary>(Method::DELETE, &path, &()).await.map(|_| 0)
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Changes that go on after their request: moves, new copies and fail-overs.
+
+pub use super::args::{MoveArgs, WaitFlags};
+
+use super::{
+    args::{FailoverArgs, SetArgs},
+    fetch_details, send_change, volume_path,
+};
+use crate::{
+    client::change::Route,
+    output::message,
+    progress::{self, ProgressLine, WaitState},
+};
+use api::{
+    Error, Kind, Name, Result, Span, path,
+    report::Phase,
+    view::{ContainerView, VolumeView},
+    volume::request::{FailOver, MoveVolume, VolumeDetails, VolumeSettings},
+};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use wire::client::Client;
+
+/// Time between two looks.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Longest wait for containers to run again.
+const RESTART_TIMEOUT: Span = Span::seconds(300);
+
+/// Waits until `judge` has nothing more to say about a volume. The manager may be away meanwhile.
+async fn poll_volume(
+    client: &Client,
+    name: &str,
+    limit: Span,
+    pending: impl Fn(&VolumeDetails) -> Option<String>,
+) -> Result<VolumeDetails> {
+    let (line, mut said) = (ProgressLine::new(name), Vec::new());
+    let looks = async {
+        loop {
+            match fetch_details(client, name, None).await {
+                Err(error) if error.kind == Kind::Unreachable => line.set(0, 1, "waiting for the manager"),
+                Err(error) => return Err(error),
+                Ok(now) => {
+                    let Some(word) = pending(&now) else { return Ok(now) };
+                    let progress = now.progress.unwrap_or_default();
+                    line.set(progress.done.0, progress.total.0, &word);
+                    // Their ages change at every look, so they are repeated only when there are more of them.
+                    if now.problems.len() > said.len() {
+                        now.problems.iter().filter(|problem| !said.contains(*problem)).for_each(|problem| line.note(problem));
+                    }
+                    said = now.problems;
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let outcome = timeout(limit.duration(), looks).await;
+    line.finish();
+    let late = Error::not_placed(format!("volume {name} is not ready after {limit}; the work goes on"));
+    outcome.map_err(|_| Error { details: said, ..late }.hint(format!("see: roost volume show {name}")))?
+}
+
+/// The containers and instances that run on a volume before a change.
+pub struct RunningContainers(Vec<ContainerView>);
+
+impl RunningContainers {
+    pub async fn fetch(client: &Client, VolumeDetails { view, .. }: &VolumeDetails) -> Result<Self> {
+        let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+        let mounts =
+            |one: &ContainerView| view.used_by.iter().any(|user| one.job.as_ref() == Some(user) || one.name == user.as_str());
+        all.retain(|one| mounts(one) && one.server == view.server && one.phase == Some(Phase::Running));
+        Ok(Self(all))
+    }
+
+    /// Waits until each has been started again. One that was stopped or removed meanwhile is not waited for.
+    pub async fn wait_for_restart(mut self, client: &Client) -> Result<u8> {
+        let began = base::env::timer();
+        while let Some(before) = self.0.last() {
+            let all: Vec<ContainerView> = match client.get(path::CONTAINERS).await {
+                Err(error) if error.kind == Kind::Unreachable && began.elapsed() < RESTART_TIMEOUT.duration() => {
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                all => all?,
+            };
+            let standing = match all.iter().rfind(|now| now.name == before.name) {
+                Some(now) if now.started == before.started && now.phase != Some(Phase::Exited) => None,
+                Some(now) => Some(progress::running_state(now)),
+                None => before.job.is_none().then_some(WaitState::Reached),
+            };
+            match standing {
+                Some(WaitState::Reached) => drop(self.0.pop()),
+                Some(WaitState::Failed(error)) => return Err(error),
+                _ if began.elapsed() > RESTART_TIMEOUT.duration() => {
+                    return Err(Error::not_placed(format!("{} does not run again after {RESTART_TIMEOUT}", before.name))
+                        .hint(format!("see: roost why {}", before.name)));
+                }
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        }
+        progress::wait_for_routes(client).await;
+        Ok(0)
+    }
+}
+
+fn pending_until_ready(now: &VolumeDetails) -> Option<String> {
+    (!now.ready).then(|| "starting".to_owned())
+}
+
+pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds, adopt, waiting, .. }: MoveArgs) -> Result<u8> {
+    let (path, began) = (volume_path(&volume, "/move", None), base::env::timer());
+    let Some(to) = server else {
+        return Ok(send_change(client, Route::delete(&path), &(), &waiting.change).await?.unwrap_or_default());
+    };
+    let before = fetch_details(client, &volume, None).await;
+    let running = match &before {
+        Ok(before) if before.view.server.as_ref() != Some(&to) => RunningContainers::fetch(client, before).await?,
+        _ => RunningContainers(Vec::new()),
+    };
+    let dry = send_change(
+        client,
+        Route::post(&path),
+        &MoveVolume { to: to.clone(), bandwidth: bwlimit, skip_binds, adopt },
+        &waiting.change,
+    )
+    .await?;
+    if dry.is_some() || waiting.detach {
+        return Ok(dry.unwrap_or_default());
+    }
+    let judge = |now: &VolumeDetails| match (&now.view.record.as_ref()?.moving, now.progress) {
+        (None, _) => pending_until_ready(now).filter(|_| now.view.server.as_ref() == Some(&to)),
+        (Some(moving), _) if moving.pause.is_some() => Some("stopped for the last changes".to_owned()),
+        (_, Some(progress)) => Some(format!("round {}, {} of {}", progress.round, progress.done, progress.total)),
+        _ => Some(format!("preparing {to}")),
+    };
+    let VolumeView { server, record, .. } = poll_volume(client, &volume, waiting.timeout, judge).await?.view;
+    if server.as_ref() != Some(&to) {
+        let why = record.and_then(|record| record.move_error).unwrap_or(Error::failed("it has failed over meanwhile"));
+        return Err(Error { kind: Kind::RolledBack, message: format!("volume {volume} was not moved to {to}: {why}"), ..why });
+    }
+    message::done(&format!("volume {volume} is on {to}   {:.1} s", began.elapsed().as_secs_f32()));
+    running.wait_for_restart(client).await
+}
+
+/// A volume with a record whose move would move this container and nothing else.
+pub async fn find_exclusive_volume(client: &Client, container: &Name) -> Result<Option<String>> {
+    let mut all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    all.retain(|view| view.server.is_some() && view.used_by.contains(container));
+    let is_alone = all.iter().all(|view| view.used_by.len() == 1);
+    Ok(all.into_iter().find(|view| is_alone && view.record.is_some()).map(|view| view.name))
+}
+
+pub async fn set(client: &Client, SetArgs { volume, settings, waiting }: SetArgs) -> Result<u8> {
+    let settings = VolumeSettings::from(settings);
+    if settings == VolumeSettings::default() {
+        return Err(Error::usage("nothing to set: give a flag, as in --copies 2 or --snapshot-every 1h"));
+    }
+    let has_copies = |details: &VolumeDetails| details.view.record.as_ref().is_some_and(|record| record.replication.is_some());
+    let before = fetch_details(client, &volume, None).await.ok();
+    let running =
+        if let Some(before) = &before { RunningContainers::fetch(client, before).await? } else { RunningContainers(Vec::new()) };
+    let dry = send_change(client, Route::patch(&volume_path(&volume, "", None)), &settings, &waiting.change).await?;
+    if dry.is_some() || waiting.detach {
+        return Ok(dry.unwrap_or_default());
+    }
+    let adds = settings.copies.is_some() || !settings.copy_on.is_empty();
+    let copying = |now: &VolumeDetails| {
+        now.view
+            .record
+            .as_ref()?
+            .copies
+            .iter()
+            .find(|(_, taken)| adds && taken.is_none())
+            .map(|(server, _)| format!("copying to {server}"))
+    };
+    let after = poll_volume(client, &volume, waiting.timeout, copying).await?;
+    after.problems.iter().for_each(|problem| message::note(problem));
+    message::done(&format!("volume {volume} is changed"));
+    if before.as_ref().is_some_and(has_copies) == has_copies(&after) { Ok(0) } else { running.wait_for_restart(client).await }
+}
+
+pub async fn fail_over(client: &Client, FailoverArgs { volume, accept_loss, waiting }: FailoverArgs) -> Result<u8> {
+    let asked = FailOver { accept_loss: accept_loss.unwrap_or_default() };
+    let dry = send_change(client, Route::post(&volume_path(&volume, "/failover", None)), &asked, &waiting.change).await?;
+    if dry.is_none() && !waiting.detach {
+        let holder = poll_volume(client, &volume, waiting.timeout, pending_until_ready).await?.view.server;
+        message::done(&format!("volume {volume} is on {}", crate::output::or_dash(holder)));
+    }
+    Ok(dry.unwrap_or_default())
+}

@@ -1,0 +1,211 @@
+//! Every command that Roost tells people to type is one: in its messages, in its manual, in the README and in `docs`.
+
+use clap::error::ErrorKind;
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Stands for what a hint fills in: a name, a number, a path's last part.
+const PLACEHOLDER_VALUE: &str = "7";
+/// What ends a command within a text, outside of quotes.
+const TERMINATORS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
+
+/// Processes of our own, which nobody types, and sentences about Roost that begin small.
+const NON_COMMAND_WORDS: &[&str] = &["shim", "daemon", "manager", "agent", "is", "running", "at", "authority", "sandbox:", "{}"];
+
+/// The commands in a text: from each `roost ` on, with words in quotes as one.
+fn extract_commands(text: &str) -> Vec<String> {
+    let begins = text.match_indices("roost ").map(|(at, _)| at);
+    let whole = begins.filter(|at| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || "/-.@_\"".contains(c)));
+    let lines = whole.map(|at| leading_command(&text[at..]));
+    lines.filter(|line| line.split(' ').nth(1).is_some_and(|word| !NON_COMMAND_WORDS.contains(&word))).collect()
+}
+
+fn leading_command(text: &str) -> String {
+    // What another command prints is one word.
+    let text = match text.split_once("$(") {
+        Some((head, tail)) => format!("{head}{PLACEHOLDER_VALUE}{}", tail.split_once(')').map_or("", |(_, rest)| rest)),
+        None => text.to_owned(),
+    };
+    let end =
+        TERMINATORS.iter().filter_map(|end| text.match_indices(end).map(|(at, _)| at).find(|at| !is_in_quotes(&text, *at))).min();
+    let line = text[..end.unwrap_or(text.len())].trim_end_matches([':', ',']);
+    // A full stop, or this folder.
+    if line.ends_with(" .") { line.to_owned() } else { line.trim_end_matches('.').trim_end().to_owned() }
+}
+
+fn is_in_quotes(text: &str, at: usize) -> bool {
+    text[..at].matches('"').count() % 2 == 1
+}
+
+/// Its words, with something in the place of what is filled in: `{name}`, `<image>`.
+fn split_words(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    for (number, part) in line.split('"').enumerate() {
+        if number % 2 == 1 { words.push(part.to_owned()) } else { words.extend(part.split_whitespace().map(str::to_owned)) }
+    }
+    words.iter().map(|word| fill_placeholders(word)).collect()
+}
+
+fn fill_placeholders(word: &str) -> String {
+    let mut out = String::new();
+    let mut depth = 0_u32;
+    for c in word.chars() {
+        match c {
+            '{' | '<' => {
+                out.extend((depth == 0).then_some(PLACEHOLDER_VALUE));
+                depth += 1;
+            }
+            '}' | '>' => depth = depth.saturating_sub(1),
+            _ if depth == 0 => out.push(c),
+            _ => {}
+        }
+    }
+    out
+}
+
+thread_local! {
+    /// Defining all commands takes far longer than reading a line.
+    static PARSER: std::cell::RefCell<clap::Command> = crate::definition().into();
+}
+
+/// What the real command line says against it. A command may be named without its arguments, as in: see roost logs.
+fn parse_error(line: &str) -> Option<String> {
+    let words = split_words(line);
+    let args = crate::docker::normalise_args(crate::parser::flat_commands::rewrite(words.iter().map(Into::into).collect()));
+    let bare = {
+        let mut names = args.iter().skip(1).map(|word| word.to_string_lossy());
+        PARSER.with_borrow(|all| names.try_fold(all, |command, word| command.find_subcommand(word.as_ref())).is_some())
+    };
+    let error = PARSER.with_borrow_mut(|all| all.try_get_matches_from_mut(args)).err()?;
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => None,
+        ErrorKind::MissingRequiredArgument if bare => None,
+        _ => Some(format!("{line:?} is no command: {}", error.to_string().lines().next().unwrap_or_default())),
+    }
+}
+
+/// A literal's text, without its quotes.
+fn literal_text(literal: &str) -> String {
+    let inner = literal.split_once('"').map_or("", |(_, rest)| rest).trim_end_matches('#');
+    inner.strip_suffix('"').unwrap_or(inner).replace("\\\"", "\"")
+}
+
+/// Texts in a source, without comments and without tests.
+fn collect_literals(tokens: TokenStream, found: &mut Vec<String>) {
+    let (mut before, mut skips) = (String::new(), false);
+    for token in tokens {
+        match &token {
+            // An attribute: documentation is one too, and `#[cfg(test)]` says that what follows is a test.
+            TokenTree::Group(group) if group.delimiter() == Delimiter::Bracket && before.starts_with('#') => {
+                skips |= group.stream().to_string().replace(' ', "") == "cfg(test)";
+            }
+            TokenTree::Group(group) if group.delimiter() == Delimiter::Brace && skips => skips = false,
+            TokenTree::Group(group) => collect_literals(group.stream(), found),
+            TokenTree::Literal(literal) => found.push(literal_text(&literal.to_string())),
+            TokenTree::Punct(punct) if punct.as_char() == ';' => skips = false,
+            TokenTree::Punct(_) | TokenTree::Ident(_) => {}
+        }
+        // `#[…]` or `#![…]`.
+        match &token {
+            TokenTree::Punct(punct) if punct.as_char() == '!' && before == "#" => before.push('!'),
+            TokenTree::Punct(punct) => before = punct.as_char().to_string(),
+            _ => before.clear(),
+        }
+    }
+}
+
+fn find_files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries
+        .flat_map(|path| match path.is_dir() {
+            true if path.ends_with("tests") => Vec::new(),
+            true => find_files(&path, extension),
+            false => vec![path],
+        })
+        .filter(|path| path.extension().is_some_and(|found| found == extension) && !path.ends_with("tests.rs"))
+        .collect()
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_path_buf()
+}
+
+#[track_caller]
+fn assert_valid_commands(texts: impl Iterator<Item = (String, String)>, min_count: usize) {
+    let lines: Vec<_> =
+        texts.flat_map(|(place, text)| extract_commands(&text).into_iter().map(move |line| (place.clone(), line))).collect();
+    let wrong: Vec<_> = lines.iter().filter_map(|(place, line)| Some(format!("{place}: {}", parse_error(line)?))).collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(lines.len() >= min_count, "only {} commands found: {lines:?}", lines.len());
+}
+
+#[test]
+fn commands_in_messages_are_valid() {
+    let crates = fs::read_dir(root().join("crates")).unwrap().flatten().map(|entry| entry.path().join("src"));
+    // What `net` says is for nft, whose table is named after us.
+    let others = ["lab/src", "fuzz/src", "net/src"];
+    let sources =
+        crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| find_files(&path, "rs"));
+    // These two tests contain commands that are wrong on purpose.
+    let texts =
+        sources.filter(|path| !path.ends_with("cli/src/hints.rs") && !path.ends_with("cli/src/released.rs")).flat_map(|path| {
+            let (text, mut found) = (fs::read_to_string(&path).unwrap(), Vec::new());
+            collect_literals(text.parse().unwrap(), &mut found);
+            found.into_iter().map(move |text| (path.display().to_string(), text))
+        });
+    assert_valid_commands(texts, 50);
+}
+
+#[test]
+fn commands_in_help_texts_are_valid() {
+    let (mut open, mut texts) = (vec![crate::definition()], Vec::new());
+    while let Some(command) = open.pop() {
+        let pages = [command.get_about(), command.get_long_about(), command.get_after_help()].into_iter().flatten();
+        texts.extend(pages.map(|page| (command.get_name().to_owned(), page.to_string())));
+        open.extend(command.get_subcommands().cloned());
+    }
+    assert_valid_commands(texts.into_iter(), 60);
+}
+
+#[test]
+fn commands_in_documents_are_valid() {
+    let named = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "examples/README.md"].map(|name| root().join(name));
+    // The reference has usage patterns, and `manuals` checks its examples.
+    let pages = find_files(&root().join("docs"), "md")
+        .into_iter()
+        .filter(|path| !path.ends_with(crate::consistency::reference::PAGE))
+        .chain(named);
+    assert_valid_commands(pages.map(|path| (path.display().to_string(), visible_text(&path))), 20);
+}
+
+/// A page without its hidden shell lines, which the test `docs` runs.
+fn visible_text(page: &Path) -> String {
+    fs::read_to_string(page).unwrap().split_inclusive('\n').filter(|line| !line.starts_with("<!-- test: ")).collect()
+}
+
+#[test]
+fn commands_are_extracted_from_prose() {
+    let table: [(&str, &[&str]); 6] = [
+        ("see: roost logs {name}", &["roost logs {name}"]),
+        ("start it: roost up -d, join a cluster: roost join <token>, or not", &["roost up -d", "roost join <token>"]),
+        (
+            "roost image bootstrap a b -- nginx -g \"daemon off; or on\"",
+            &["roost image bootstrap a b -- nginx -g \"daemon off; or on\""],
+        ),
+        ("roost join $(roost token create)", &["roost join 7", "roost token create"]),
+        ("/usr/bin/roost daemon, and Roost itself", &[]),
+        ("`roost ls`. Or roost ps.", &["roost ls", "roost ps"]),
+    ];
+    for (text, expected) in table {
+        assert_eq!(extract_commands(text), expected, "{text}");
+    }
+    assert!(
+        parse_error("roost server adopt").is_some()
+            && parse_error("roost job set web").is_some()
+            && parse_error("roost rm a").is_none()
+    );
+    assert!(parse_error("roost logs").is_none() && parse_error("roost snapshot restore c1").is_some());
+}

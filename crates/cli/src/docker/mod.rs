@@ -1,0 +1,278 @@
+//! Docker's order of words: flags, then the image, and everything behind it is the command, also words that begin with a dash. Pure.
+
+pub mod filter;
+#[cfg(test)]
+mod flag_table;
+pub mod ignored_flags;
+pub mod state;
+
+use clap::{Arg, Command};
+use std::ffi::OsString;
+
+/// Commands whose first word ends the flags.
+const DOCKER_ORDER_COMMANDS: [&str; 2] = ["run", "create"];
+
+/// Puts `--` between flags and words of `run` and `create`, and writes flags as our parser knows them (`--rm=true`). Everything else stays
+/// as it is.
+pub fn normalise_args(args: Vec<OsString>) -> Vec<OsString> {
+    let Some(verb) = args.iter().position(|word| DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)) else { return args };
+    let texts: Option<Vec<String>> = args[verb + 1..].iter().map(|word| word.to_str().map(str::to_owned)).collect();
+    let (true, Some(texts)) = (is_global_prefix(&args[1..verb]), texts) else { return args };
+    let Some(command) = args[verb].to_str().and_then(crate::subcommand_definition) else { return args };
+    let SplitArgs { flags, words } = split(&texts, &command, UnknownFlag::AsFlag);
+    let head = args.into_iter().take(verb + 1);
+    let mark = (!words.is_empty()).then(|| "--".to_owned());
+    head.chain(flags.into_iter().chain(mark).chain(words).map(OsString::from)).collect()
+}
+
+/// The flags of an arranged line.
+pub fn extract_flags(args: &[OsString]) -> Vec<String> {
+    let behind = args.iter().skip_while(|word| !DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)).skip(1);
+    behind.take_while(|word| *word != "--").filter_map(|word| word.to_str().map(str::to_owned)).collect()
+}
+
+/// Whether only the socket or the context is named in these words.
+fn is_global_prefix(words: &[OsString]) -> bool {
+    match words {
+        [] => true,
+        [one] => one.to_str().is_some_and(|word| word.starts_with("--socket=") || word.starts_with("--context=")),
+        [flag, _] => flag == "--socket" || flag == "--context",
+        _ => false,
+    }
+}
+
+/// What an unknown flag is taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum UnknownFlag {
+    /// A flag all the same, about which the parser will have something to say.
+    AsFlag,
+    /// The first word of a command.
+    AsPositional,
+}
+
+/// Flags, and the words behind them.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SplitArgs {
+    /// With their values.
+    pub flags: Vec<String>,
+    /// From the first word on that is neither flag nor value.
+    pub words: Vec<String>,
+}
+
+/// Takes the flags off the beginning of a line.
+pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitArgs {
+    let (mut flags, mut at) = (Vec::new(), 0);
+    while let Some(word) = args.get(at) {
+        if word == "--" {
+            at += 1;
+            break;
+        }
+        let flag = classify_flag(word, command);
+        if !word.starts_with('-') || word == "-" || (matches!(flag, Flag::Unknown) && unknown == UnknownFlag::AsPositional) {
+            break;
+        }
+        at += 1;
+        let next = args.get(at);
+        match flag {
+            Flag::Off => {}
+            Flag::Complete | Flag::Unknown => flags.push(word.clone()),
+            Flag::On(name) => flags.push(name),
+            Flag::NeedsValue => {
+                flags.push(word.clone());
+                flags.extend(next.cloned());
+                at += 1;
+            }
+            // A value is optional, and only some words are one.
+            Flag::OptionalValue(values) => match next.filter(|next| values.contains(next)) {
+                Some(value) => {
+                    flags.push(format!("{word}={value}"));
+                    at += 1;
+                }
+                None => flags.push(word.clone()),
+            },
+        }
+    }
+    SplitArgs { flags, words: args[at.min(args.len())..].to_vec() }
+}
+
+/// How a word that begins with a dash goes on.
+enum Flag {
+    /// Complete.
+    Complete,
+    /// `--rm=true`, which is this.
+    On(String),
+    /// `--rm=false`, which is nothing.
+    Off,
+    /// Its value is the next word.
+    NeedsValue,
+    /// The next word is its value if it is one of these.
+    OptionalValue(Vec<String>),
+    Unknown,
+}
+
+fn classify_flag(word: &str, command: &Command) -> Flag {
+    match word.strip_prefix("--") {
+        Some(long) => {
+            let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
+            let found = command.get_arguments().find(|arg| {
+                arg.get_long_and_visible_aliases().into_iter().flatten().any(|known| known == name) || has_alias(arg, name)
+            });
+            found.map_or(Flag::Unknown, |arg| self::classify_long(arg, name, value))
+        }
+        None => classify_short(word.strip_prefix('-').unwrap_or_default(), command),
+    }
+}
+
+fn has_alias(arg: &Arg, name: &str) -> bool {
+    arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+}
+
+fn classify_long(arg: &Arg, name: &str, value: Option<&str>) -> Flag {
+    match (takes_value(arg), value) {
+        (true, Some(_)) => Flag::Complete,
+        (true, None) if arg.is_require_equals_set() => {
+            Flag::OptionalValue(arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect())
+        }
+        (true, None) => Flag::NeedsValue,
+        (false, None) => Flag::Complete,
+        (false, Some("true" | "1")) => Flag::On(format!("--{name}")),
+        (false, Some("false" | "0")) => Flag::Off,
+        (false, Some(_)) => Flag::Complete,
+    }
+}
+
+/// `-it`, `-itp 8080:80`, `-p8080:80`, `-t=false`.
+fn classify_short(letters: &str, command: &Command) -> Flag {
+    if let Some((letter, value)) = letters.split_once('=')
+        && letter.len() == 1
+        && let Some(arg) = command.get_arguments().find(|arg| arg.get_short() == letter.chars().next())
+        && !takes_value(arg)
+    {
+        return match value {
+            "true" | "1" => Flag::On(format!("-{letter}")),
+            "false" | "0" => Flag::Off,
+            _ => Flag::Complete,
+        };
+    }
+    for (at, letter) in letters.char_indices() {
+        let Some(arg) = command.get_arguments().find(|arg| arg.get_short() == Some(letter)) else { return Flag::Unknown };
+        if takes_value(arg) {
+            return if at + letter.len_utf8() == letters.len() { Flag::NeedsValue } else { Flag::Complete };
+        }
+    }
+    if letters.is_empty() { Flag::Unknown } else { Flag::Complete }
+}
+
+fn takes_value(arg: &Arg) -> bool {
+    arg.get_action().takes_values()
+}
+
+/// Which word of `run` and `create` is the image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// As in docker: image and command.
+    Image,
+    /// In short: name, image and command.
+    Named,
+    /// Both could be, and neither is here yet: only a registry knows.
+    Ambiguous,
+}
+
+/// Tells it from the first two words, and from which of them the cluster has as an image.
+pub fn guess_form(first: &str, second: Option<&str>, known: [bool; 2]) -> Form {
+    let Some(second) = second else { return Form::Image };
+    let image = |text: &str| api::image::normalise(text).is_ok() && !text.chars().any(|c| c.is_ascii_uppercase());
+    let name = first.rsplit(':').next().unwrap_or(first);
+    if known[1] && !known[0] && (!image(first) || is_instance(name)) {
+        // It cannot be an image, so it is a name, if a wrong one.
+        return Form::Named;
+    }
+    if api::Name::parse("container", name).is_err() || !image(second) {
+        return Form::Image;
+    }
+    match known {
+        [true, _] => Form::Image,
+        [false, true] => Form::Named,
+        // No program is called like this.
+        [false, false] if second.contains([':', '@']) || second.trim_start_matches("./").contains('/') => Form::Named,
+        [false, false] => Form::Ambiguous,
+    }
+}
+
+/// `web/3`: what instances of jobs are called, and no image.
+fn is_instance(name: &str) -> bool {
+    name.rsplit_once('/').is_some_and(|(_, slot)| !slot.is_empty() && slot.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Whether a word is nearly one of a command's flags: then it was meant as one.
+pub fn is_mistyped_flag(word: &str, command: &Command) -> bool {
+    let tried = command.clone().try_get_matches_from(["", word]);
+    word.starts_with("--") && tried.is_err_and(|error| error.get(clap::error::ContextKind::SuggestedArg).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn normalised(line: &str) -> String {
+        let args = line.split(' ').map(OsString::from).collect();
+        let words: Vec<_> = normalise_args(args).into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        words.join(" ")
+    }
+
+    #[test]
+    fn everything_after_the_image_is_the_command() {
+        for (typed, meant) in [
+            ("roost run nginx -g daemon", "roost run -- nginx -g daemon"),
+            ("roost run -it --rm alpine sh -c ls", "roost run -it --rm -- alpine sh -c ls"),
+            ("roost run -d -p 80:80 --name=web nginx -p 1", "roost run -d -p 80:80 --name=web -- nginx -p 1"),
+            ("roost run -dp 80:80 nginx", "roost run -dp 80:80 -- nginx"),
+            ("roost run -p80:80 nginx", "roost run -p80:80 -- nginx"),
+            ("roost run --rm=true --init=false -t=false alpine ls", "roost run --rm -- alpine ls"),
+            ("roost run --userns host alpine ls", "roost run --userns=host -- alpine ls"),
+            ("roost run --userns alpine ls", "roost run --userns -- alpine ls"),
+            ("roost run -d c1 tiny -- /bin/sleep 9", "roost run -d -- c1 tiny -- /bin/sleep 9"),
+            ("roost --socket /a run alpine -x", "roost --socket /a run -- alpine -x"),
+            ("roost create --name a alpine -x", "roost create --name a -- alpine -x"),
+            ("roost run --nope alpine", "roost run --nope -- alpine"),
+            ("roost run --help", "roost run --help"),
+            ("roost exec c1 run -x", "roost exec c1 run -x"),
+            ("roost start run", "roost start run"),
+        ] {
+            assert_eq!(normalised(typed), meant, "{typed}");
+        }
+    }
+
+    #[test]
+    fn the_image_is_distinguished_from_the_name() {
+        for (first, second, known, form) in [
+            ("nginx", "", [false; 2], Form::Image),
+            ("alpine", "ls", [true, false], Form::Image),
+            ("python", "python", [true, true], Form::Image),
+            ("web", "nginx", [false, true], Form::Named),
+            ("web", "nginx:1.29", [false; 2], Form::Named),
+            ("web", "team/nginx", [false; 2], Form::Named),
+            ("s2:web", "nginx", [false, true], Form::Named),
+            ("team/web", "nginx", [false, true], Form::Image),
+            ("web/3", "nginx", [false, true], Form::Named),
+            ("Web", "nginx", [false, true], Form::Named),
+            ("Web", "sh", [false; 2], Form::Image),
+            ("alpine:3.20", "sh", [false; 2], Form::Image),
+            ("s2:web", "sh", [false; 2], Form::Ambiguous),
+            ("alpine", "/bin/sh", [false; 2], Form::Image),
+            ("alpine", "-x", [false; 2], Form::Image),
+            ("alpine", "sh", [false; 2], Form::Ambiguous),
+        ] {
+            let second = Some(second).filter(|second| !second.is_empty());
+            assert_eq!(super::guess_form(first, second, known), form, "{first} {second:?}");
+        }
+    }
+
+    #[test]
+    fn mistyped_flags_are_detected() {
+        let run = crate::subcommand_definition("run").unwrap();
+        for (word, slip) in [("--memry", true), ("--memry=4M", true), ("--datadir", false), ("-x", false), ("sh", false)] {
+            assert_eq!(is_mistyped_flag(word, &run), slip, "{word}");
+        }
+    }
+}

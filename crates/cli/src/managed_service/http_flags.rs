@@ -1,0 +1,160 @@
+//! Flags for the HTTP options that sites and load balancers share.
+
+use crate::output::message;
+use api::{
+    Error, Result, Span,
+    resource::{
+        Backend,
+        frontend::proxy::{HeaderRules, HttpOptions, parse_trusted_range, pem_certificates, set_rule},
+    },
+};
+use clap::Args;
+use ipnet::IpNet;
+use std::sync::{Arc, OnceLock};
+
+/// The value that gives an option its default again.
+const NONE: &str = "none";
+
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct HttpArgs {
+    /// Set a header of each request; none drops all rules for requests
+    #[arg(long, value_name = "NAME: VALUE")]
+    pub request_header: Vec<String>,
+    /// Remove a header from each request
+    #[arg(long, value_name = "NAME")]
+    pub remove_request_header: Vec<String>,
+    /// Set a header of each response; none drops all rules for responses
+    #[arg(long, value_name = "NAME: VALUE")]
+    pub response_header: Vec<String>,
+    /// Remove a header from each response
+    #[arg(long, value_name = "NAME")]
+    pub remove_response_header: Vec<String>,
+    /// End a request when its client or backend is silent this long. Default, or none: 1h
+    #[arg(long, value_name = "DURATION")]
+    pub idle_timeout: Option<String>,
+    /// Try the next backend when one accepts no connection in this time. Default, or none: 2s
+    #[arg(long, value_name = "DURATION")]
+    pub connect_timeout: Option<String>,
+    #[command(flatten)]
+    pub trust: TrustArgs,
+    /// Verify https:// and grpcs:// backends with the CA certificates in this file. Default, or none: no verification
+    #[arg(long, value_name = "FILE")]
+    pub backend_ca: Option<String>,
+    /// The name in the backend's certificate. Default, or none: the backend's DNS name, else the host name
+    #[arg(long, value_name = "NAME")]
+    pub backend_name: Option<String>,
+    /// The content of the CA file. A change that conflicts is built again, and a pipe can be read only once.
+    #[arg(skip)]
+    pub authorities: OnceLock<Arc<str>>,
+}
+
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct TrustArgs {
+    /// Believe X-Forwarded-For and X-Forwarded-Proto from these addresses, as in 192.0.2.0/24,198.51.100.7; none trusts no sender
+    #[arg(long, value_name = "RANGE", alias = "trusted-proxies")]
+    pub trusted_proxy: Vec<String>,
+}
+
+impl TrustArgs {
+    /// The ranges that were given. Providers publish them one to a line, so white space separates them too.
+    pub fn ranges(&self) -> Result<Vec<IpNet>> {
+        if self.trusted_proxy == [NONE] {
+            return Ok(Vec::new());
+        }
+        let words = self.trusted_proxy.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
+        let ranges: Vec<IpNet> = words.map(parse_trusted_range).collect::<Result<_>>()?;
+        if ranges.is_empty() && !self.trusted_proxy.is_empty() {
+            return Err(Error::usage("the list of trusted proxies is empty: give addresses or ranges, or none"));
+        }
+        Ok(ranges)
+    }
+}
+
+impl HttpArgs {
+    /// Changes the options that were given, and keeps the others.
+    pub fn apply(&self, options: &mut HttpOptions) -> Result<()> {
+        change_rules(&mut options.request_headers, &self.request_header, &self.remove_request_header)?;
+        change_rules(&mut options.response_headers, &self.response_header, &self.remove_response_header)?;
+        set_option(&mut options.idle_timeout, self.idle_timeout.as_deref(), str::parse::<Span>)?;
+        set_option(&mut options.connect_timeout, self.connect_timeout.as_deref(), str::parse::<Span>)?;
+        set_option(&mut options.backend_ca, self.backend_ca.as_deref(), |file| self.read_authorities(file))?;
+        set_option(&mut options.backend_name, self.backend_name.as_deref(), |name| Ok(name.to_ascii_lowercase()))?;
+        if !self.trust.trusted_proxy.is_empty() {
+            options.trusted_proxies = self.trust.ranges()?;
+        }
+        Ok(())
+    }
+
+    fn read_authorities(&self, file: &str) -> Result<Arc<str>> {
+        if let Some(known) = self.authorities.get() {
+            return Ok(Arc::clone(known));
+        }
+        let text = crate::command::certificates::read_pem(file)?;
+        let all = pem_certificates(&text).filter(|all| all.iter().all(|one| wire::certificates::site::expiry(one).is_some()));
+        let all = all.ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form, or a damaged one")))?;
+        Ok(Arc::clone(self.authorities.get_or_init(|| all.concat().into())))
+    }
+}
+
+fn set_option<T>(option: &mut Option<T>, value: Option<&str>, parse: impl FnOnce(&str) -> Result<T>) -> Result<()> {
+    if let Some(text) = value {
+        *option = Some(text).filter(|text| *text != NONE).map(parse).transpose()?;
+    }
+    Ok(())
+}
+
+fn change_rules(rules: &mut HeaderRules, set: &[String], remove: &[String]) -> Result<()> {
+    if set.iter().chain(remove).any(|text| text == NONE) {
+        rules.clear();
+    }
+    for name in remove.iter().filter(|name| *name != NONE) {
+        set_rule(rules, name.trim(), None);
+    }
+    for text in set.iter().filter(|text| *text != NONE) {
+        // The text may be a credential, so the error does not quote it.
+        let (name, value) = text
+            .split_once([':', '='])
+            .ok_or_else(|| Error::usage("a header needs a name and a value: write it as 'X-Frame-Options: DENY'"))?;
+        set_rule(rules, name.trim(), Some(value.trim_matches([' ', '\t']).to_owned()));
+    }
+    Ok(())
+}
+
+/// Tells the user when a TLS backend is used without verification.
+pub fn warn_if_unverified(backends: &[Backend], options: &HttpOptions) {
+    if options.backend_ca.is_none() && backends.iter().any(|backend| backend.scheme.is_tls()) {
+        message::note("  the backend's certificate is not verified: --backend-ca FILE turns verification on");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(all: &[&str]) -> Vec<String> {
+        all.iter().map(|text| (*text).to_owned()).collect()
+    }
+
+    #[test]
+    fn flags_change_only_their_own_options() {
+        let mut options = HttpOptions::default();
+        let first = HttpArgs {
+            request_header: texts(&["X-A: b=c", "X-Url=http://d"]),
+            response_header: texts(&["X-B: 1"]),
+            idle_timeout: Some("5m".to_owned()),
+            connect_timeout: Some("5".to_owned()),
+            trust: TrustArgs { trusted_proxy: texts(&["10.0.0.1,10.1.0.0/16\r\n10.2.0.0/16"]) },
+            ..HttpArgs::default()
+        };
+        let second = HttpArgs {
+            remove_request_header: texts(&["x-a"]),
+            response_header: texts(&["X-C: 2", NONE]),
+            connect_timeout: Some(NONE.to_owned()),
+            ..HttpArgs::default()
+        };
+        [first, second].iter().for_each(|args| args.apply(&mut options).unwrap());
+        let expected = serde_json::json!({"request_headers": {"x-a": null, "X-Url": "http://d"}, "response_headers": {"X-C": "2"},
+            "idle_timeout": 300_000, "trusted_proxies": ["10.0.0.1/32", "10.1.0.0/16", "10.2.0.0/16"]});
+        assert_eq!(serde_json::to_value(options).unwrap(), expected);
+    }
+}

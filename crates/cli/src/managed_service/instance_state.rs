@@ -1,0 +1,51 @@
+//! The state of a web server or load balancer that has instances on several servers.
+
+use crate::{output::message, resource};
+use api::{
+    Error, Name, Result,
+    resource::{Kind, RecordView, ResourceContainer},
+    view::InstanceState,
+};
+use wire::client::Client;
+
+/// Whether a service has instances on several servers.
+pub fn has_several_servers(view: &RecordView) -> bool {
+    view.record.spec.instance_servers().len() > 1
+}
+
+/// Whether a service answers on some of its servers, and not on all.
+pub fn is_degraded(view: &RecordView) -> bool {
+    let serving = view.instances().filter(|runs| runs.serves).count();
+    serving > 0 && serving < view.record.spec.instance_servers().len()
+}
+
+/// Fails if a running instance has not taken a change in, or none runs. Names the instances that get it later.
+pub fn confirm_change(view: &RecordView) -> Result<()> {
+    let kept = "the change is kept, and takes effect as soon as it can";
+    let runs_somewhere = view.instances().any(|runs| runs.serves);
+    let failed = view
+        .instances()
+        .find(|runs| runs.message.is_some() && runs.state != InstanceState::Unknown && (runs.serves || !runs_somewhere));
+    if let Some(ResourceContainer { name, message: Some(why), .. }) = failed {
+        return Err(Error::failed(format!("{name}: {why}")).detail(kept).hint(format!("see: roost why {name}")));
+    }
+    if view.instances().all(|runs| runs.state == InstanceState::Unknown) {
+        return Err(Error::unreachable(format!("no server of {} answers: {kept}", view.record.name)));
+    }
+    for ResourceContainer { name, state, .. } in view.instances().filter(|runs| !runs.serves) {
+        let why = if *state == InstanceState::Unknown {
+            "its server does not answer".to_owned()
+        } else {
+            format!("its state is {state}")
+        };
+        message::note(&format!("warning: {name} gets the change later, because {why}"));
+    }
+    Ok(())
+}
+
+/// The containers of the web server or load balancer of this name, if it has several.
+pub async fn containers_of(client: &Client, name: &str) -> Vec<Name> {
+    let all = resource::fetch_all(client, &[Kind::Webserver, Kind::Lb]).await.unwrap_or_default();
+    let meant = all.iter().filter(|view| view.record.name.as_str() == name && has_several_servers(view));
+    meant.flat_map(RecordView::instances).map(|runs| runs.name.clone()).collect()
+}

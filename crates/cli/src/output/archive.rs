@@ -1,0 +1,135 @@
+//! Archives that are written out: to standard output, or to a file that is there whole or not at all.
+
+use crate::terminal::interrupt::Interrupt;
+use api::{Error, Kind, Result};
+use base::supervise::Scope;
+use std::{
+    fs::{self, File},
+    io::{self, BufWriter, ErrorKind, IsTerminal as _, Write},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+};
+
+/// Bytes written at once.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Where an archive goes.
+enum Destination {
+    /// Standard output, a pipe or a device.
+    Stream,
+    /// A file, which is written under another name until it is whole.
+    File { partial: PathBuf, path: PathBuf },
+}
+
+/// Has `write` write an archive on a thread. It goes to standard output when no file is named, or `-`. `what` is for messages.
+pub async fn write(
+    to: Option<&Path>,
+    what: &str,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> Result<()> {
+    let mut interrupt = Interrupt::listen()?;
+    let (place, file) = open(to)?;
+    let work = Scope::blocking(move || {
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
+        write(&mut out).and_then(|()| out.flush())
+    });
+    let written = tokio::select! {
+        written = work => written.map_err(Error::failed)?,
+        () = interrupt.wait() => {
+            place.discard();
+            return Err(Error::new(Kind::Interrupted, format!("interrupted: {what} was not written")));
+        }
+    };
+    match (written, place) {
+        (Ok(()), place) => place.commit(),
+        // A reader that went away is not an error.
+        (Err(error), Destination::Stream) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        (Err(error), place) => {
+            place.discard();
+            Err(Error::failed(format!("{what} cannot be written: {error}")))
+        }
+    }
+}
+
+fn open(to: Option<&Path>) -> Result<(Destination, File)> {
+    let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
+        let out = io::stdout();
+        if out.is_terminal() {
+            return Err(Error::usage("a tar archive is nothing for a terminal").hint("name a file: -o FILE"));
+        }
+        let own = std::os::fd::AsFd::as_fd(&out).try_clone_to_owned();
+        return own
+            .map(|out| (Destination::Stream, out.into()))
+            .map_err(|error| write_error(Path::new("standard output"), &error));
+    };
+    match fs::metadata(path) {
+        Ok(there) if there.is_dir() => Err(Error::usage(format!("{} is a folder: name a file in it", path.display()))),
+        // A device or a pipe stays what it is.
+        Ok(there) if !there.is_file() => File::options()
+            .write(true)
+            .open(path)
+            .map(|file| (Destination::Stream, file))
+            .map_err(|error| write_error(path, &error)),
+        there => {
+            // A link leads to the file that is replaced, and stays.
+            let path = &there.ok().and_then(|_| fs::canonicalize(path).ok()).unwrap_or_else(|| path.to_owned());
+            let name = path.file_name().ok_or_else(|| Error::usage(format!("{} names no file", path.display())))?;
+            let partial = path.with_file_name(format!(".{}.{}", name.display(), std::process::id()));
+            // In a folder of everybody's, somebody may have put a link there.
+            let file = File::options().write(true).create_new(true).mode(0o600).open(&partial);
+            let file = file.map_err(|error| write_error(path, &error))?;
+            Ok((Destination::File { partial, path: path.to_owned() }, file))
+        }
+    }
+}
+
+fn write_error(path: &Path, error: &io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::NotFound => Error::not_found(format!("the folder of {} does not exist", path.display())),
+        _ => Error::failed(format!("cannot write {}: {error}", path.display())),
+    }
+}
+
+impl Destination {
+    fn commit(self) -> Result<()> {
+        let Self::File { partial, path } = self else { return Ok(()) };
+        fs::rename(&partial, &path).map_err(|error| {
+            let _ = fs::remove_file(&partial);
+            write_error(&path, &error)
+        })
+    }
+
+    /// Half an archive is worse than none.
+    fn discard(self) {
+        if let Self::File { partial, .. } = self {
+            let _ = fs::remove_file(partial);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_is_replaced_atomically() {
+        let here = tempfile::tempdir().unwrap();
+        let file = here.path().join("a.tar");
+        fs::write(&file, "old").unwrap();
+        let failed = write(Some(&file), "it", |out| out.write_all(b"half").and_then(|()| Err(io::Error::other("broken")))).await;
+        assert_eq!(failed.unwrap_err().message, "it cannot be written: broken");
+        assert_eq!(fs::read(&file).unwrap(), b"old");
+        write(Some(&file), "it", |out| out.write_all(b"new")).await.unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"new");
+        assert_eq!(fs::read_dir(here.path()).unwrap().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn devices_are_written_to_and_directories_are_rejected() {
+        write(Some(Path::new("/dev/null")), "it", |out| out.write_all(b"x")).await.unwrap();
+        assert!(!fs::metadata("/dev/null").unwrap().is_file());
+        for bad in ["/dev", "/nowhere/a.tar"] {
+            assert!(write(Some(Path::new(bad)), "it", |_| Ok(())).await.is_err(), "{bad}");
+        }
+    }
+}

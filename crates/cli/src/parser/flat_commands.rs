@@ -1,0 +1,210 @@
+//! Flockport's flat commands, rewritten to the canonical `noun verb` through one table. Pure.
+
+use api::resource::Kind;
+use std::ffi::OsString;
+
+/// Nouns that a verb may be glued to: `addjob`, `listjobs`.
+const RESOURCES: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
+/// Verbs that may be glued in front, and what they are called in the canonical form.
+const VERBS: &[(&str, &str)] = &[
+    ("add", "add"),
+    ("del", "delete"),
+    ("list", "list"),
+    ("set", "set"),
+    ("show", "show"),
+    ("scale", "scale"),
+    ("upgrade", "upgrade"),
+    ("rollback", "rollback"),
+];
+/// The irregular ones.
+const IRREGULAR: &[(&str, &[&str])] = &[
+    ("ugradejob", &["job", "upgrade"]),
+    ("upgrade", &["job", "upgrade"]),
+    ("rollback", &["job", "rollback"]),
+    ("scale", &["job", "scale"]),
+    ("setsubnet", &["server", "set-subnet"]),
+    ("setip", &["ip", "set"]),
+    ("pub", &["publish"]),
+    ("unpub", &["unpublish"]),
+    ("listpubs", &["publish", "--list"]),
+    ("drain", &["server", "drain"]),
+    ("undrain", &["server", "undrain"]),
+    ("restoresnapshot", &["snapshot", "restore"]),
+    ("addws", &["webserver", "add"]),
+    ("listws", &["webserver", "list"]),
+    ("delws", &["webserver", "delete"]),
+    ("showws", &["webserver", "show"]),
+    ("addb", &["db", "add"]),
+    ("addbackends", &["lb", "backends", "add"]),
+    ("delbackends", &["lb", "backends", "delete"]),
+    ("addhosts", &["hosts", "add"]),
+    ("delhosts", &["hosts", "delete"]),
+    ("pubservice", &["service", "publish"]),
+    ("delpubservice", &["service", "unpublish"]),
+    ("pubcheck", &["check", "publish"]),
+    ("delpubcheck", &["check", "unpublish"]),
+    ("addep", &["endpoint", "add"]),
+    ("listep", &["endpoint", "list"]),
+    ("delep", &["endpoint", "delete"]),
+    ("unshare", &["share", "unmount"]),
+    ("pubapp", &["site", "add"]),
+    ("delapp", &["site", "delete"]),
+    ("listapps", &["site", "list"]),
+    ("pause", &["freeze"]),
+    ("unpause", &["unfreeze"]),
+    ("tag", &["image", "tag"]),
+    ("rmi", &["image", "delete"]),
+    ("images", &["image", "list"]),
+    ("history", &["image", "history"]),
+    ("save", &["image", "save"]),
+    ("load", &["image", "load"]),
+    ("import", &["image", "import"]),
+    ("update", &["set"]),
+    ("services", &["service", "list"]),
+    ("servers", &["server", "list"]),
+    ("jobs", &["job", "list"]),
+];
+
+/// The irregular commands that have Docker's names. Pages and messages for Docker's users may teach these.
+#[cfg(test)]
+pub const FROM_DOCKER: &[&str] = &["history", "images", "import", "load", "pause", "rmi", "save", "tag", "unpause", "update"];
+
+/// Docker's nouns, whose verbs are commands of their own here, and the verbs that are called otherwise.
+const DOCKER_GROUPS: &[(&str, &[(&str, &str)])] = &[
+    ("container", &[("ls", "ps"), ("list", "ps"), ("ps", "ps"), ("prune", "prune")]),
+    ("image", &[("inspect", "inspect")]),
+    ("buildx", &[("build", "build")]),
+    ("builder", &[("build", "build")]),
+];
+/// Verbs that stand behind `container` as they stand alone.
+const CONTAINER_VERBS: &[&str] = &[
+    "attach", "commit", "cp", "create", "diff", "exec", "export", "inspect", "kill", "logs", "pause", "port", "rename",
+    "restart", "rm", "run", "start", "stats", "stop", "top", "unpause", "update", "wait",
+];
+
+/// `container ls` as `ps`: the noun goes, and the verb may be another.
+fn ungroup(args: &mut Vec<OsString>, first: usize) {
+    let word = |at: usize| args.get(at).and_then(|word| word.to_str());
+    let (Some(noun), Some(verb)) = (word(first), word(first + 1)) else { return };
+    let Some((_, verbs)) = DOCKER_GROUPS.iter().find(|(group, _)| *group == noun) else { return };
+    let other = verbs.iter().find(|(theirs, _)| *theirs == verb).map(|(_, ours)| (*ours).to_owned());
+    let same = || (noun == "container" && CONTAINER_VERBS.contains(&verb)).then(|| verb.to_owned());
+    if let Some(verb) = other.or_else(same) {
+        args.splice(first..=first + 1, [OsString::from(verb)]);
+    }
+}
+
+/// `share media s2` as `share mount media s2`. Without a server behind it, the word is taken for a mistyped verb.
+fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
+    const OWN: [&str; 9] = ["add", "delete", "help", "list", "ls", "mount", "rm", "show", "unmount"];
+    let is_name = |word: &str| !word.starts_with('-') && !OWN.contains(&word);
+    if matches!(args.get(first..), Some([noun, name, _, ..]) if noun == "share" && name.to_str().is_some_and(is_name)) {
+        args.insert(first + 1, "mount".into());
+    }
+}
+
+/// Rewrites the first word if it is a flat command; everything else stays as it is.
+pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
+    let first = command_index(&args);
+    ungroup(&mut args, first);
+    expand_share_shortcut(&mut args, first);
+    let words = args.get(first).and_then(|word| word.to_str()).and_then(canonical);
+    if let Some(words) = words {
+        args.splice(first..=first, words.into_iter().map(OsString::from));
+    }
+    args
+}
+
+/// The words of a command line from the command on, before any rewriting.
+pub fn typed_command(args: &[OsString]) -> Vec<String> {
+    args.iter().skip(command_index(args)).map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
+/// Where the command stands: behind the global flags that precede it.
+fn command_index(args: &[OsString]) -> usize {
+    match args.get(1).and_then(|word| word.to_str()) {
+        Some("--socket" | "--context") => 3,
+        Some(word) if word.starts_with("--socket=") || word.starts_with("--context=") => 2,
+        _ => 1,
+    }
+}
+
+/// All of them, those included that are in the list of nouns.
+fn resource_names() -> impl Iterator<Item = &'static str> {
+    RESOURCES.iter().copied().chain(Kind::ALL.iter().map(|kind| kind.as_str()))
+}
+
+/// Every flat command.
+pub fn command_names() -> Vec<String> {
+    let glued = VERBS.iter().flat_map(|(verb, _)| resource_names().map(move |noun| format!("{verb}{noun}")));
+    glued.chain(IRREGULAR.iter().map(|(word, _)| (*word).to_owned())).collect()
+}
+
+fn canonical(word: &str) -> Option<Vec<String>> {
+    if let Some((_, words)) = IRREGULAR.iter().find(|(flat, _)| *flat == word) {
+        return Some(words.iter().map(|word| (*word).to_owned()).collect());
+    }
+    for (flat, verb) in VERBS {
+        let Some(noun) = word.strip_prefix(flat) else { continue };
+        let noun = noun.strip_suffix('s').unwrap_or(noun);
+        if resource_names().any(|known| known == noun) {
+            return Some(vec![noun.to_owned(), (*verb).to_owned()]);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(line: &str, expected: &str) {
+        let args = line.split(' ').map(OsString::from).collect();
+        let rewritten: Vec<_> = rewrite(args).into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        assert_eq!(rewritten.join(" "), expected);
+    }
+
+    #[test]
+    fn flat_commands_are_rewritten() {
+        check("roost addjob c1 5 -g a", "roost job add c1 5 -g a");
+        check("roost listjobs", "roost job list");
+        check("roost showjob c1", "roost job show c1");
+        check("roost scalejob c1 3", "roost job scale c1 3");
+        check("roost ugradejob c1 -i 20", "roost job upgrade c1 -i 20");
+        check("roost upgradejobs c1", "roost job upgrade c1");
+        check("roost rollbackjob c1", "roost job rollback c1");
+        check("roost deljob c1", "roost job delete c1");
+        check("roost deljobs c1", "roost job delete c1");
+        check("roost setsubnet s1 10.0.4.0/24", "roost server set-subnet s1 10.0.4.0/24");
+        check("roost pub s1:ha1 80", "roost publish s1:ha1 80");
+        check("roost addsnapshot c1 before", "roost snapshot add c1 before");
+        check("roost listsnapshots c1", "roost snapshot list c1");
+        check("roost restoresnapshot c1 before", "roost snapshot restore c1 before");
+        check("roost delsnapshot c1 before", "roost snapshot delete c1 before");
+        check("roost addservice c1 wordpress 80", "roost service add c1 wordpress 80");
+        check("roost listservice c1", "roost service list c1");
+        check("roost addcheck c1 mycheck tcp 80", "roost check add c1 mycheck tcp 80");
+        check("roost services", "roost service list");
+        check("roost drain s2", "roost server drain s2");
+        check("roost --socket /a addjob c1 5", "roost --socket /a job add c1 5");
+        check("roost --socket=/a listjobs", "roost --socket=/a job list");
+    }
+
+    #[test]
+    fn docker_groups_are_rewritten_to_top_level_commands() {
+        check("roost container ls -a", "roost ps -a");
+        check("roost container rm -f c1", "roost rm -f c1");
+        check("roost container pause c1", "roost freeze c1");
+        check("roost image inspect web", "roost inspect web");
+        check("roost image ls", "roost image ls");
+        check("roost buildx build .", "roost build .");
+        check("roost update --memory 64m c1", "roost set --memory 64m c1");
+    }
+
+    #[test]
+    fn canonical_forms_and_everyday_verbs_stay() {
+        check("roost job add c1 5", "roost job add c1 5");
+        check("roost exec s2:c1 -- addjob", "roost exec s2:c1 -- addjob");
+        check("roost start addjob", "roost start addjob");
+    }
+}

@@ -1,0 +1,317 @@
+//! What is wrong with a command line, in a sentence of ours: the parser's own words are for programmers.
+
+pub mod other_tools;
+
+use crate::output::message;
+use api::{Error, error::suggest};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use std::{ffi::OsStr, process::ExitCode};
+
+/// Says what the parser has to say (help is an answer, everything else a usage error), and gives the exit code.
+pub fn report(error: &clap::Error, other_tool_hint: Option<&str>) -> ExitCode {
+    match explain(error, other_tool_hint) {
+        Some(ours) => {
+            message::error(&ours);
+            ExitCode::from(ours.kind.exit_code())
+        }
+        None => {
+            let _ = error.print();
+            ExitCode::from(if error.use_stderr() { 2 } else { 0 })
+        }
+    }
+}
+
+/// The parser's error as one of ours, with the hint for a command of another tool in the place of its own. None for help and versions.
+fn explain(error: &clap::Error, other_tool_hint: Option<&str>) -> Option<Error> {
+    let ours = to_usage_error(error)?;
+    Some(match other_tool_hint {
+        Some(hint) => ours.hint(hint),
+        None => ours,
+    })
+}
+
+/// Refuses names and paths that are empty, as a variable of a script that was never set leaves them. A container's own command may have
+/// empty words.
+pub fn reject_empty_positionals(command: &clap::Command, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+    if let Some((name, below)) = matches.subcommand() {
+        return command.find_subcommand(name).map_or(Ok(()), |command| reject_empty_positionals(command, below));
+    }
+    let is_command = |arg: &clap::Arg| arg.is_trailing_var_arg_set() || arg.is_last_set() || arg.get_id() == "words";
+    let is_empty = |arg: &&clap::Arg| {
+        !is_command(arg) && matches.get_raw(arg.get_id().as_str()).is_some_and(|mut values| values.any(OsStr::is_empty))
+    };
+    let Some(empty) = command.get_positionals().find(is_empty) else { return Ok(()) };
+    let mut error = clap::Error::new(ErrorKind::InvalidValue).with_cmd(command);
+    error.insert(ContextKind::InvalidArg, ContextValue::String(empty.to_string()));
+    error.insert(ContextKind::Usage, ContextValue::StyledStr(command.clone().render_usage()));
+    Err(error)
+}
+
+/// The parser's error as one of ours; None for help and versions, which are answers.
+pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
+    let argument = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default().join(" ");
+    let value = context_string(error, ContextKind::InvalidValue).unwrap_or_default();
+    Some(match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => return None,
+        ErrorKind::InvalidSubcommand => {
+            unknown_word_error("command", &context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default(), error)
+        }
+        ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_word_error("flag", &argument, error),
+        ErrorKind::UnknownArgument => Error::usage(format!("{argument:?} is one word too many")).hint(help_hint(error)),
+        ErrorKind::ValueValidation => Error::usage(invalid_value_message(flag_name(&argument), &value, error)),
+        ErrorKind::InvalidValue if !value.is_empty() => Error::usage(format!(
+            "{value:?} is no value of {}: use one of {}",
+            display_name(&argument),
+            valid_values(error).join(", ")
+        )),
+        ErrorKind::InvalidValue if argument.starts_with(['<', '[']) => {
+            Error::usage(format!("{} is empty", display_name(&argument))).hint(help_hint(error))
+        }
+        ErrorKind::InvalidValue | ErrorKind::NoEquals => Error::usage(format!("{} needs a value", flag_name(&argument))),
+        ErrorKind::TooManyValues => {
+            Error::usage(format!("{} takes no value {value:?}", flag_name(&argument))).hint(help_hint(error))
+        }
+        ErrorKind::TooFewValues | ErrorKind::WrongNumberOfValues => {
+            Error::usage(format!("{} has too few values", flag_name(&argument))).hint(help_hint(error))
+        }
+        // A command behind what is meant for another.
+        ErrorKind::ArgumentConflict if argument.is_empty() => {
+            let word = context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default();
+            Error::usage(format!("{word:?} is one word too many")).hint(help_hint(error))
+        }
+        ErrorKind::ArgumentConflict => Error::usage(conflict_message(flag_name(&argument), error)),
+        ErrorKind::MissingRequiredArgument => missing_args_error(error),
+        ErrorKind::MissingSubcommand => Error::usage("a command is missing").hint(help_hint(error)),
+        ErrorKind::InvalidUtf8 => Error::usage("a word of this command is not text (UTF-8)"),
+        _ => first_line(error),
+    })
+}
+
+/// What the parser says and we have no words for: its sentence, without what it adds for programmers.
+fn first_line(error: &clap::Error) -> Error {
+    let text = error.to_string();
+    let line = text.lines().next().unwrap_or_default();
+    Error::usage(line.strip_prefix("error: ").unwrap_or(line)).hint(help_hint(error))
+}
+
+/// What must be there and is not.
+fn missing_args_error(error: &clap::Error) -> Error {
+    let names = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default();
+    let names: Vec<String> = names.iter().map(|name| display_name(name)).collect();
+    let verb = if names.len() == 1 { "is" } else { "are" };
+    Error::usage(format!("{} {verb} missing", names.join(" and "))).hint(help_hint(error))
+}
+
+/// `<NAME>...` and `[NAME]` as `NAME`, `--order <NUMBER>` as `--order`, and `--a <X>|--b <Y>` as `one of --a, --b`.
+fn display_name(name: &str) -> String {
+    let inner = name.trim_end_matches("...");
+    let inner = inner.trim_matches(['<', '>', '[', ']']);
+    let names: Vec<&str> = inner.split('|').map(flag_name).collect();
+    if names.len() == 1 { names.concat() } else { format!("one of {}", names.join(", ")) }
+}
+
+/// Two flags that exclude each other, or one that is there twice.
+fn conflict_message(argument: &str, error: &clap::Error) -> String {
+    let others = error.get(ContextKind::PriorArg).map(strings).unwrap_or_default();
+    let others: Vec<&str> = others.iter().map(|other| flag_name(other)).filter(|other| *other != argument).collect();
+    match others.is_empty() {
+        true => format!("{argument} is given twice"),
+        false => format!("{argument} and {} exclude each other: leave one out", others.join(", ")),
+    }
+}
+
+/// A value that its own type refused. Types of ours name the value in their sentence, the language's do not.
+fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> String {
+    let source = std::error::Error::source(error);
+    let why = source.map(describe_expected).unwrap_or_default();
+    let value = format!("{value:?}");
+    match (why.contains(&value), argument.starts_with('-')) {
+        (true, true) => format!("{argument}: {why}"),
+        (true, false) => why,
+        (false, _) => format!("{value} is no value of {}: {why}", argument.trim_matches(['<', '>'])),
+    }
+}
+
+/// What would be right, where the language's own types only say what is wrong.
+fn describe_expected(why: &(dyn std::error::Error + 'static)) -> String {
+    let said = why.to_string();
+    // clap's own ranges: `300 is not in 0..=255`.
+    if let Some((least, most)) = said.split_once(" is not in ").and_then(|(_, range)| range.split_once("..=")) {
+        return format!("use {least} to {most}");
+    }
+    if why.is::<std::num::ParseIntError>() {
+        "write a whole number".to_owned()
+    } else if why.is::<std::num::ParseFloatError>() {
+        "write a number, as in 5 or 0.5".to_owned()
+    } else if why.is::<std::net::AddrParseError>() {
+        "write an address, as in 10.0.1.7".to_owned()
+    } else {
+        said
+    }
+}
+
+/// The error for an unknown command or flag, with the known ones that are spelled almost alike.
+fn unknown_word_error(what: &str, word: &str, error: &clap::Error) -> Error {
+    let path = command_path(error);
+    let top = path.get(1).map_or_else(|| Some(crate::lazy_definition()), |verb| crate::subcommand_definition(verb));
+    let parent = top.as_ref().and_then(|top| path.iter().skip(2).try_fold(top, |command, word| command.find_subcommand(word)));
+    let near = match parent {
+        Some(parent) if what == "flag" => similar_flags(parent, word),
+        Some(parent) => similar_commands(parent, word, path.len() <= 1),
+        None => Vec::new(),
+    };
+    let hint = suggest::did_you_mean(&near.iter().map(String::as_str).collect::<Vec<_>>());
+    Error::usage(format!("there is no {what} {word}")).hint(hint.unwrap_or_else(|| help_hint(error)))
+}
+
+fn similar_flags(command: &clap::Command, word: &str) -> Vec<String> {
+    let known = command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(clap::Arg::get_long);
+    suggest::similar(word.trim_start_matches('-'), known).into_iter().map(|name| format!("--{name}")).collect()
+}
+
+/// The commands below `parent` that `word` may mean. At the top level, flat commands are suggested if no other one is close.
+fn similar_commands(parent: &clap::Command, word: &str, is_top_level: bool) -> Vec<String> {
+    let visible = parent.get_subcommands().filter(|command| !command.is_hide_set());
+    let known = visible.flat_map(|command| std::iter::once(command.get_name()).chain(command.get_visible_aliases()));
+    let found = suggest::similar(word, known).into_iter().filter_map(|name| parent.find_subcommand(name));
+    let mut near: Vec<String> = found.map(|command| command.get_name().to_owned()).collect();
+    near.sort();
+    near.dedup();
+    if near.is_empty() && is_top_level {
+        let flat = crate::parser::flat_commands::command_names();
+        near.extend(suggest::similar(word, flat.iter().map(String::as_str)).into_iter().map(str::to_owned));
+    }
+    near
+}
+
+/// `--memory <SIZE>` without its value.
+fn flag_name(argument: &str) -> &str {
+    argument.split(' ').next().unwrap_or(argument)
+}
+
+/// The words of the command that the error is about: the program, and `job add`.
+fn command_path(error: &clap::Error) -> Vec<String> {
+    let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
+    let words =
+        usage.split_whitespace().skip_while(|word| *word == "Usage:").take_while(|word| !word.starts_with(['-', '<', '[']));
+    words.map(str::to_owned).collect()
+}
+
+/// What to type to learn how it is done: `see: roost job add --help`.
+fn help_hint(error: &clap::Error) -> String {
+    let words = command_path(error);
+    if words.is_empty() { "see: roost --help".to_owned() } else { format!("see: {} --help", words.join(" ")) }
+}
+
+fn context_string(error: &clap::Error, kind: ContextKind) -> Option<String> {
+    match error.get(kind)? {
+        ContextValue::String(text) => Some(text.clone()),
+        _ => None,
+    }
+}
+
+fn valid_values(error: &clap::Error) -> Vec<String> {
+    error.get(ContextKind::ValidValue).map(strings).unwrap_or_default()
+}
+
+fn strings(value: &ContextValue) -> Vec<String> {
+    match value {
+        ContextValue::String(text) => vec![text.clone()],
+        ContextValue::Strings(all) => all.clone(),
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_defined_only_when_it_is_typed() {
+        let outline = crate::lazy_definition();
+        let eager = outline.get_subcommands().filter(|group| group.has_subcommands()).map(|group| group.get_name());
+        assert_eq!(eager.collect::<Vec<_>>(), ["sandbox", "transfer"], "only these small ones are not deferred");
+    }
+
+    fn error_text(line: &str) -> String {
+        let error = crate::definition().try_get_matches_from(line.split(' ')).unwrap_err();
+        let error = to_usage_error(&error).unwrap();
+        assert_eq!(error.kind, api::Kind::Usage);
+        [error.message].into_iter().chain(error.hint).collect::<Vec<_>>().join(" | ")
+    }
+
+    #[test]
+    fn each_usage_error_is_one_sentence() {
+        let table = [
+            ("roost lst", "there is no command lst | did you mean ls?"),
+            ("roost rollout", "there is no command rollout | see: roost --help"),
+            ("roost job lst", "there is no command lst | did you mean list?"),
+            ("roost cert", "there is no command cert | did you mean certificates?"),
+            ("roost ls --format x", "there is no flag --format | see: roost ls --help"),
+            ("roost qqqq", "there is no command qqqq | see: roost --help"),
+            ("roost adjob web 3", "there is no command adjob | did you mean addjob?"),
+            ("roost job ad web 3", "there is no command ad | did you mean add?"),
+            ("roost run web --memry 4M", "there is no flag --memry | did you mean --memory?"),
+            ("roost run web --memory 12X", r#"--memory: "12X" is not a size: write a number and K, M, G or T, as in 512M"#),
+            ("roost run web --memory", "--memory needs a value"),
+            ("roost run web --pids x", r#""x" is no value of --pids: write a whole number"#),
+            ("roost up --prefix 300", r#""300" is no value of --prefix: use 0 to 255"#),
+            ("roost run web --ip 1.2.3", r#""1.2.3" is no value of --ip: write an address, as in 10.0.1.7"#),
+            ("roost sandbox slow s2 --loss x", r#""x" is no value of --loss: write a number, as in 5 or 0.5"#),
+            ("roost run web --rm --rm", "--rm is given twice"),
+            ("roost run web --health-tcp 1 --health-http 80", "--health-tcp and --health-http exclude each other: leave one out"),
+            ("roost run web --rm=3", r#"--rm takes no value "3" | see: roost run --help"#),
+            ("roost run web --autostart-delay 3s", "--autostart-order is missing | see: roost run --help"),
+            ("roost ls -o xml", r#""xml" is no value of --output: use one of table, wide, json, yaml, name, csv"#),
+            ("roost publish web 80.", r#""80." is not a port: leave out the full stop, as in 80"#),
+            ("roost image import a b c", r#""c" is one word too many | see: roost image import --help"#),
+            ("roost snapshot c1 before first", r#""first" is one word too many | see: roost snapshot --help"#),
+            ("roost job add web", "COUNT is missing | see: roost job add --help"),
+            ("roost job add", "BASE and COUNT are missing | see: roost job add --help"),
+            (
+                "roost rename web Web",
+                r#""Web" is not a valid name: use 1 to 63 of a-z, 0-9 and -, beginning and ending with a letter or digit"#,
+            ),
+        ];
+        table.iter().for_each(|(line, expected)| assert_eq!(error_text(line), *expected, "{line}"));
+    }
+
+    #[test]
+    fn usage_errors_never_contain_claps_usage_text() {
+        let wrong =
+            ["--nope", "a b c d e f g h", "--output", "--output=nope", "--dry-run=1", "--dry-run --dry-run", "-\u{fffd}", "--"];
+        let mut parser = crate::definition();
+        let mut open = vec![(vec!["roost".to_owned()], crate::definition())];
+        while let Some((words, command)) = open.pop() {
+            for line in wrong {
+                let line = words.iter().map(String::as_str).chain(line.split(' '));
+                if let Err(error) = parser.try_get_matches_from_mut(line) {
+                    let said = to_usage_error(&error).map(|ours| ours.message).unwrap_or_default();
+                    assert!(!said.contains('\n') && !said.contains("Usage"), "{words:?}: {said}");
+                    assert!(!said.is_empty() || error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, "{words:?}");
+                }
+            }
+            let below =
+                command.get_subcommands().map(|below| ([&words[..], &[below.get_name().to_owned()]].concat(), below.clone()));
+            open.extend(below);
+        }
+    }
+
+    #[test]
+    fn empty_positionals_are_rejected_except_in_a_containers_command() {
+        let said = |line: &str| {
+            let words = line.split(' ').map(|word| if word == "''" { "" } else { word }.into()).collect();
+            crate::parse_canonical(words).err().and_then(|error| to_usage_error(&error)).map(|error| error.message)
+        };
+        for (line, expected) in [
+            ("roost rm c1 ''", Some("TARGETS is empty")),
+            ("roost image save ''", Some("IMAGES is empty")),
+            ("roost cp '' c1:/srv", Some("FROM is empty")),
+            ("roost wait ''", Some("TARGETS is empty")),
+            ("roost exec c1 printf ''", None),
+            ("roost run c1 tiny printf ''", None),
+        ] {
+            assert_eq!(said(line).as_deref(), expected, "{line}");
+        }
+    }
+}

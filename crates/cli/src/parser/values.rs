@@ -1,0 +1,338 @@
+//! Ports and other small words as people type them. Pure.
+
+use api::{
+    Bytes, Error, Result,
+    spec::{Mount, Protocol, PublishedPort},
+};
+use std::{net::Ipv4Addr, ops::RangeInclusive, str::FromStr};
+
+/// A port that is chosen when it is published.
+const AUTO_PORT: u16 = 0;
+
+/// `8080:80`, `53:53/udp`, `8000-8010:8000-8010`, `0.0.0.0:8080:80`. `80` alone: any port of the server, 80 if it is free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortsArg(pub PublishedPort);
+
+impl PortsArg {
+    /// The ports, with the container's numbers on the server too if none were given.
+    pub const fn with_default_host_port(self) -> PublishedPort {
+        if self.0.host == AUTO_PORT { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
+    }
+}
+
+/// Ports in a container, whose numbers on the server are to be chosen there: `80`, `53/udp`, `8000-8010`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExposedArg(pub PublishedPort);
+
+impl FromStr for ExposedArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        let PortsArg(ports) = text.parse()?;
+        if text.contains(':') {
+            return Err(Error::usage(format!("{text:?} is not a port of the container alone: write it as in 80 or 53/udp")));
+        }
+        Ok(Self(ports))
+    }
+}
+
+/// The number of a port: `80`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortNumberArg(pub u16);
+
+impl FromStr for PortNumberArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        if text.ends_with('.') {
+            return parse_port(text, text).map(Self);
+        }
+        let port = text.parse().ok().filter(|port| *port > 0);
+        port.map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a port: use a number from 1 to 65535")))
+    }
+}
+
+/// One port, as in [`PortsArg`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortArg(pub PublishedPort);
+
+fn parse_port(text: &str, full_arg: &str) -> Result<u16> {
+    if let Some(cut) = text.strip_suffix('.') {
+        return Err(Error::usage(format!("{full_arg:?} is not a port: leave out the full stop, as in {cut}")));
+    }
+    let range = Error::usage(format!("{full_arg:?} is not a port: use 1 to 65535, as in 8080:80"));
+    text.parse().ok().filter(|port| *port > 0).ok_or(range)
+}
+
+impl FromStr for PortArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        match text.parse::<PortsArg>()?.with_default_host_port() {
+            port @ PublishedPort { count: 1, .. } => Ok(Self(port)),
+            _ => Err(Error::usage(format!("{text:?} is more than one port: give one, as in 8080:80"))),
+        }
+    }
+}
+
+impl FromStr for PortsArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        let (ports, protocol) = match text.split_once('/') {
+            Some((ports, "tcp")) => (ports, Protocol::Tcp),
+            Some((ports, "udp")) => (ports, Protocol::Udp),
+            Some((_, other)) => {
+                return Err(Error::usage(format!("{other:?} is not a protocol: use tcp or udp, as in 53:53/udp")));
+            }
+            None => (text, Protocol::Tcp),
+        };
+        let (host, container) = ports.rsplit_once(':').unwrap_or(("", ports));
+        let (address, host) = split_host_address(host, text)?;
+        let container = parse_range(container, text)?;
+        // `80` and `127.0.0.1::80` leave the server's port open.
+        let host = if host.is_empty() { None } else { Some(parse_range(host, text)?) };
+        if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
+            let (here, there) = (host.len(), container.len());
+            return Err(Error::usage(format!("{text:?} leads {here} ports to {there}: give as many on both sides")));
+        }
+        let (host, count) = (host.map_or(AUTO_PORT, |host| *host.start()), container.end() - container.start() + 1);
+        Ok(Self(PublishedPort { host, container: *container.start(), count, protocol, address }))
+    }
+}
+
+/// The server's side: an address, if only that is meant, and the port.
+fn split_host_address<'a>(host: &'a str, full_arg: &str) -> Result<(Option<Ipv4Addr>, &'a str)> {
+    match host.rsplit_once(':') {
+        None => Ok((None, host)),
+        Some(("0.0.0.0" | "" | "[::]", port)) => Ok((None, port)),
+        Some(("localhost", port)) => Ok((Some(Ipv4Addr::LOCALHOST), port)),
+        Some((address, port)) => match address.parse() {
+            Ok(address) => Ok((Some(address), port)),
+            Err(_) => {
+                Err(Error::usage(format!("{address:?} in {full_arg:?} is not an address: write it as in 127.0.0.1:8080:80")))
+            }
+        },
+    }
+}
+
+/// `8000-8010`, or one port.
+fn parse_range(text: &str, full_arg: &str) -> Result<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (parse_port(first, full_arg)?, parse_port(last, full_arg)?);
+    if first > last {
+        Err(Error::usage(format!("{full_arg:?} is not a range of ports: the smaller one comes first")))
+    } else {
+        Ok(first..=last)
+    }
+}
+
+/// `key=value`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PairArg(pub String, pub String);
+
+impl FromStr for PairArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        match text.split_once('=') {
+            Some((key, value)) if !key.is_empty() => Ok(Self(key.to_owned(), value.to_owned())),
+            _ => Err(Error::usage(format!("{text:?} is not of the form key=value"))),
+        }
+    }
+}
+
+/// `size=2G`, as docker has it; no other option of storage is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StorageArg(pub Bytes);
+
+impl FromStr for StorageArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        let size = text.strip_prefix("size=").ok_or_else(|| {
+            Error::usage(format!("{text:?} is not an option of storage: the size is the only one, as in size=2G"))
+        })?;
+        size.parse().map(Self)
+    }
+}
+
+/// What is mounted in a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MountKind {
+    /// A volume with a name, or a directory or file of the server.
+    Mount(Mount),
+    /// A directory of its own that is writable whatever else is not, and goes with the container.
+    Anonymous(String),
+    /// A file system in memory, with its options.
+    Tmpfs(String, String),
+}
+
+/// `/on/server:/in/container[:ro]`, a volume's name in the first place, or `/in/container` alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountArg(pub MountKind);
+
+impl FromStr for MountArg {
+    type Err = Error;
+    fn from_str(text: &str) -> Result<Self> {
+        let parts: Vec<_> = text.split(':').collect();
+        match parts.as_slice() {
+            [target] if target.starts_with('/') => Ok(Self(MountKind::Anonymous((*target).to_owned()))),
+            [source, target] => build_mount(text, source, target, Mount::default()),
+            [source, target, options] => build_mount(text, source, target, mount_options(text, options)?),
+            _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, and :ro behind it")),
+        }
+    }
+}
+
+/// Of docker's options, those about labels and caches change nothing here.
+fn mount_options(text: &str, options: &str) -> Result<Mount> {
+    const IGNORED: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
+    let mut mount = Mount::default();
+    for option in options.split(',') {
+        match option {
+            "ro" | "readonly" => mount.read_only = true,
+            "nocopy" => mount.no_copy = true,
+            option if option.starts_with("subpath=") => mount.subpath = option.strip_prefix("subpath=").map(str::to_owned),
+            option if IGNORED.contains(&option) => {}
+            _ => return Err(not_a_mount(text, "its options are ro, nocopy and subpath=PATH")),
+        }
+    }
+    Ok(mount)
+}
+
+fn build_mount(text: &str, source: &str, target: &str, options: Mount) -> Result<MountArg> {
+    if !target.starts_with('/') {
+        return Err(not_a_mount(text, "the path in the container begins with /, as in data:/data"));
+    }
+    let source = if source == "." || source == ".." || source.starts_with("./") || source.starts_with("../") {
+        absolute(source)?
+    } else {
+        source.to_owned()
+    };
+    if !source.starts_with('/') && !api::spec::validate::is_volume_name(&source) {
+        let why = "a volume's name has 1 to 200 letters, digits and ._-; a path on the server begins with / or .";
+        return Err(not_a_mount(text, why));
+    }
+    let create = source.starts_with('/');
+    Ok(MountArg(MountKind::Mount(Mount { source, target: target.to_owned(), create, ..options })))
+}
+
+/// A path from this directory on, without dots.
+fn absolute(path: &str) -> Result<String> {
+    let here = std::env::current_dir().map_err(|error| Error::failed(format!("this directory cannot be found: {error}")))?;
+    let mut whole = std::path::PathBuf::new();
+    for part in here.join(path).components() {
+        match part {
+            std::path::Component::ParentDir => drop(whole.pop()),
+            std::path::Component::CurDir => {}
+            other => whole.push(other),
+        }
+    }
+    whole.into_os_string().into_string().map_err(|_| Error::usage(format!("the path of {path} is not text (UTF-8)")))
+}
+
+impl MountArg {
+    /// `type=bind,source=/on/server,target=/in/container,readonly`.
+    pub fn from_mount_flag(text: &str) -> Result<Self> {
+        let (mut kind, mut source, mut target, mut options, mut memory) = ("volume", "", "", Mount::default(), Vec::new());
+        for word in text.split(',') {
+            let (key, value) = word.split_once('=').unwrap_or((word, "true"));
+            match key {
+                "type" => kind = value,
+                "source" | "src" => source = value,
+                "target" | "dst" | "destination" => target = value,
+                "readonly" | "ro" => options.read_only = !matches!(value, "false" | "0"),
+                "volume-nocopy" => options.no_copy = !matches!(value, "false" | "0"),
+                "volume-subpath" | "subpath" => options.subpath = Some(value.to_owned()),
+                "tmpfs-size" => memory.push(format!("size={value}")),
+                "tmpfs-mode" => memory.push(format!("mode={value}")),
+                "bind-propagation" | "consistency" | "relabel" | "volume-driver" | "bind-nonrecursive" => {}
+                _ => {
+                    return Err(not_a_mount(text, &format!("{key} is not a part of one: use type, source, target and readonly")));
+                }
+            }
+        }
+        match kind {
+            "tmpfs" if target.starts_with('/') => Ok(Self(MountKind::Tmpfs(target.to_owned(), memory.join(",")))),
+            "volume" if source.is_empty() && target.starts_with('/') => Ok(Self(MountKind::Anonymous(target.to_owned()))),
+            "bind" if !source.starts_with(['/', '.']) => Err(not_a_mount(text, "the source of a bind is a path on the server")),
+            "bind" | "volume" => match build_mount(text, source, target, options)? {
+                // In words, a directory that is not there is a mistake, as in docker.
+                Self(MountKind::Mount(mount)) => Ok(Self(MountKind::Mount(Mount { create: false, ..mount }))),
+                other => Ok(other),
+            },
+            _ => Err(not_a_mount(text, "its type is bind, volume or tmpfs, and its target begins with /")),
+        }
+    }
+}
+
+fn not_a_mount(text: &str, why: &str) -> Error {
+    Error::usage(format!("{text:?} is not a mount: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_parsed() {
+        let port = |host, container, protocol| Ok(PortArg(PublishedPort { host, container, count: 1, protocol, address: None }));
+        assert_eq!("8080:80".parse(), port(8080, 80, Protocol::Tcp));
+        assert_eq!("80".parse(), port(80, 80, Protocol::Tcp));
+        assert_eq!("53:5353/udp".parse(), port(53, 5353, Protocol::Udp));
+        let message = |text: &str| text.parse::<PortArg>().unwrap_err().message;
+        assert_eq!(message("80."), r#""80." is not a port: leave out the full stop, as in 80"#);
+        let ports = |text: &str| {
+            text.parse::<PortsArg>()
+                .map(|PortsArg(all)| all.singles().map(|port| (port.host, port.container)).collect::<Vec<_>>())
+        };
+        assert_eq!(ports("8000-8002:80-82/udp").unwrap(), [(8000, 80), (8001, 81), (8002, 82)]);
+        let whole = "49152-65535/udp".parse::<PortsArg>().unwrap().with_default_host_port();
+        assert_eq!((whole.host, whole.container, whole.count), (49152, 49152, 16384));
+        assert_eq!("1-65535:1-65535".parse::<PortsArg>().unwrap().0.count, 65535);
+        assert_eq!(ports("0.0.0.0:8080:80").unwrap(), [(8080, 80)]);
+        let local = "127.0.0.1:8080:80".parse::<PortArg>().unwrap().0;
+        assert_eq!((local.address, local.host), (Some(Ipv4Addr::LOCALHOST), 8080));
+        assert_eq!(ports("127.0.0.1::80").unwrap(), [(0, 80)]);
+        for bad in ["8000-8002:80", "8002-8000:80-82", "127.0.0:80:80", "1:2:3:4", "web:80:80", ""] {
+            assert!(ports(bad).is_err(), "{bad}");
+        }
+        assert_eq!(message("0:80"), r#""0:80" is not a port: use 1 to 65535, as in 8080:80"#);
+        assert_eq!(message("80/sctp"), r#""sctp" is not a protocol: use tcp or udp, as in 53:53/udp"#);
+    }
+
+    #[test]
+    fn mounts_are_parsed() {
+        let here = std::env::current_dir().unwrap().display().to_string();
+        let said = |volume: Result<MountArg>| match volume.map(|MountArg(volume)| volume) {
+            Ok(MountKind::Mount(mount)) => {
+                format!("{} {} {}", mount.source.replace(&here, "HERE"), mount.target, if mount.read_only { "ro" } else { "rw" })
+            }
+            Ok(MountKind::Anonymous(target)) => format!("unnamed {target}"),
+            Ok(MountKind::Tmpfs(target, options)) => format!("memory {target} {options}"),
+            Err(_) => "wrong".to_owned(),
+        };
+        for (text, want) in [
+            ("/a:/b:ro", "/a /b ro"),
+            ("data:/b", "data /b rw"),
+            ("/a:/b:z,ro", "/a /b ro"),
+            ("/a", "unnamed /a"),
+            ("./a/../b:/b", "HERE/b /b rw"),
+            (".:/b", "HERE /b rw"),
+            ("a/b:/b", "wrong"),
+            ("a:b", "wrong"),
+            ("a:/b:rx", "wrong"),
+            (":/b", "wrong"),
+        ] {
+            assert_eq!(said(text.parse()), want, "{text}");
+        }
+        for (text, want) in [
+            ("type=bind,source=/a,target=/b,readonly", "/a /b ro"),
+            ("type=bind,src=/a,dst=/b", "/a /b rw"),
+            ("source=data,target=/b", "data /b rw"),
+            ("type=volume,target=/b", "unnamed /b"),
+            ("type=tmpfs,target=/b,tmpfs-size=64m,tmpfs-mode=1770", "memory /b size=64m,mode=1770"),
+            ("type=bind,source=a,target=/b", "wrong"),
+            ("type=nfs,source=/a,target=/b", "wrong"),
+            ("target=b", "wrong"),
+            ("source=/a,target=/b,x=y", "wrong"),
+        ] {
+            assert_eq!(said(MountArg::from_mount_flag(text)), want, "{text}");
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Checks the names that narrow a list. Without them, a typing error would look like an empty list.
+
+use crate::{output::ListArgs, parser::values::PairArg};
+use api::{Error, Kind, Result, Target, path, resource::RecordView, view::ServerView};
+use serde::de::IgnoredAny;
+use std::collections::BTreeSet;
+use wire::client::Client;
+
+/// Refuses `--filter server=TEXT` if no server's name contains the text.
+pub async fn check_server_filter(client: &Client, args: &ListArgs) -> Result<()> {
+    let filters = args.filter.iter().filter(|PairArg(column, _)| column.eq_ignore_ascii_case("server"));
+    // The column may list several servers, say "all", or have a dash for none.
+    for text in filters.flat_map(|PairArg(_, text)| text.split(',')).filter(|text| !matches!(*text, "all" | "-")) {
+        // An agent that answers in place of the manager has no list of servers.
+        let Ok(servers) = client.get::<Vec<ServerView>>(path::SERVERS).await else { return Ok(()) };
+        if !servers.iter().any(|server| server.spec.name.as_str().contains(text)) {
+            return Err(Error::not_found(format!("no server {text}")).hint("see: roost server list"));
+        }
+    }
+    Ok(())
+}
+
+/// The jobs and containers that a `[server:]name[/slot]` stands for. It must be a container, a job, an instance or a managed service.
+pub async fn resolve_workload(client: &Client, text: &str) -> Result<BTreeSet<String>> {
+    let Target { server, name, slot } = text.parse()?;
+    let mut names = BTreeSet::from([name.to_string()]);
+    if server.is_none() && slot.is_none() {
+        for kind in api::resource::Kind::MANAGED {
+            if let Ok(view) = client.get::<RecordView>(&format!("{}/{name}", path::resources(kind))).await {
+                names.extend(view.runs.iter().map(|runs| runs.name.to_string()));
+                return Ok(names);
+            }
+        }
+        if client.get::<IgnoredAny>(&format!("{}/{name}", path::JOBS)).await.is_ok() {
+            return Ok(names);
+        }
+    }
+    match client.get::<IgnoredAny>(&format!("{}/{}", path::CONTAINERS, path::segment(text))).await {
+        Err(error) if error.kind == Kind::NotFound => Err(error),
+        _ => Ok(names),
+    }
+}

@@ -1,0 +1,260 @@
+//! What the commands of all nouns have in common: those of the list in [`api::noun`] are listed, shown, made, changed and deleted alike.
+
+pub(crate) mod batch;
+pub(crate) mod filter_names;
+pub mod put;
+pub(crate) mod shared_storage;
+pub mod versions;
+
+use crate::{
+    client::change::{Route, apply_change},
+    output::{self, Column, Format, ListArgs, column, or_dash, wide},
+    parser::{flags::DryRunArgs, lazy_subcommands::Deferred},
+    progress::{self, WaitOptions},
+};
+use api::{
+    Name, Result, path,
+    resource::{Kind, RecordView},
+};
+use clap::{Args, Subcommand};
+use http::Method;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::time::Duration;
+use wire::client::Client;
+
+macro_rules! commands {
+    ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
+        /// Every noun, with the commands in its own file.
+        #[derive(Subcommand)]
+        pub enum ResourceCommand {
+            $(#[command(subcommand, about = summary(Kind::$noun))] $noun(Deferred<crate::command::$word::Command>),)*
+        }
+
+        /// Runs a command about one.
+        pub async fn run(client: &Client, command: ResourceCommand) -> Result<u8> {
+            match command { $(ResourceCommand::$noun(Deferred(command)) => crate::command::$word::run(client, command).await),* }
+        }
+    };
+}
+api::resources!(commands);
+
+/// The description of a kind's commands in the top-level help.
+const fn summary(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Backup => "Back up data on a schedule, test the backups, and restore from them",
+        Kind::Config => "Store configuration files that containers mount",
+        Kind::Db => "Run MariaDB and PostgreSQL, with users, replicas and backups",
+        Kind::Endpoint => "Run discovery endpoints, which answer DNS and the Consul API",
+        Kind::Lb => "Balance connections over backends with HAProxy, Nginx or the kernel",
+        Kind::Network => "Create networks that isolate containers, and check connections",
+        Kind::Pool => "Run replicated storage for volumes on GlusterFS or MooseFS",
+        Kind::Rule => "Allow or deny traffic between networks",
+        Kind::Secret => "Store passwords and keys that only chosen containers can read",
+        Kind::Share => "Share a directory of one server with other servers over NFS",
+        Kind::Vip => "Keep a floating IP on a working server",
+        Kind::Webhook => "Send the cluster's events to a URL",
+        Kind::Webserver => "Run Nginx web servers, each of which serves many sites",
+    }
+}
+
+/// Arguments that make or change one that is the content of a file.
+#[derive(Args)]
+pub struct ContentArgs {
+    /// Its name
+    pub name: Name,
+    /// A file of this machine; standard input when it is - or absent
+    pub file: Option<String>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+/// Arguments that show one.
+#[derive(Args, Clone)]
+pub struct ShowArgs {
+    /// Its name
+    pub name: Name,
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
+    pub output: Format,
+}
+
+/// Arguments that delete some.
+#[derive(Args, Clone)]
+pub struct DeleteArgs {
+    /// Their names
+    #[arg(required = true)]
+    pub names: Vec<Name>,
+    #[command(flatten)]
+    pub change: DryRunArgs,
+}
+
+const COLUMNS: &[Column<RecordView>] = &[
+    column("NAME", |view| view.record.name.to_string()),
+    column("VERSION", |view| view.record.generation.to_string()),
+    column("SIZE", |view| or_dash(view.record.spec.size())),
+    column("CHANGED", |view| view.record.changed.to_string()),
+    column("USED-BY", |view| view.used_by.iter().map(Name::as_str).collect::<Vec<_>>().join(", ")),
+    wide("CREATED", |view| view.record.created.to_string()),
+];
+
+/// Its path in the API.
+pub fn resource_path(kind: Kind, name: &Name) -> String {
+    format!("{}/{name}", path::resources(kind))
+}
+
+/// All records of some kinds.
+pub async fn fetch_all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView>> {
+    let mut all = Vec::new();
+    for kind in kinds {
+        all.extend(client.get::<Vec<RecordView>>(&path::resources(*kind)).await?);
+    }
+    Ok(all)
+}
+
+/// Lists those of a kind.
+pub async fn list(client: &Client, kind: Kind, args: &ListArgs) -> Result<u8> {
+    print_list::<RecordView>(client, &path::resources(kind), COLUMNS, args).await.map(|()| 0)
+}
+
+/// Prints the list at this path: once or, when it is watched, again whenever it changes.
+pub async fn print_list<T: Serialize + DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    columns: &[Column<T>],
+    args: &ListArgs,
+) -> Result<()> {
+    crate::resource::filter_names::check_server_filter(client, args).await?;
+    if !args.watch {
+        return output::list(client.get::<Vec<T>>(path).await?, columns, args);
+    }
+    let mut lines = client.lines::<Vec<T>>(Method::GET, &format!("{path}?watch=true"), None, &[]).await?;
+    while let Some(all) = lines.next().await {
+        output::list(all?, columns, args)?;
+        output::print("\n")?;
+    }
+    Ok(())
+}
+
+/// Shows one.
+pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
+    output::print_object(client.get::<RecordView>(&resource_path(kind, &args.name)).await?, &[], args.output).map(|()| 0)
+}
+
+/// Deletes them, one after the other.
+pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
+    let mut all = crate::resource::batch::Batch::default();
+    for name in &args.names {
+        all.record_code(apply_change(client, Route::delete(&resource_path(kind, name)), &(), args.change.dry_run).await)?;
+    }
+    Ok(all.exit_code())
+}
+
+/// A noun that is meant.
+#[derive(Clone, Copy)]
+pub struct ResourceRef<'a> {
+    /// What it is.
+    pub kind: Kind,
+    /// Which one.
+    pub name: &'a Name,
+}
+
+/// Makes a new one.
+pub async fn add<S: Serialize + Sync>(
+    client: &Client,
+    ResourceRef { kind, name }: ResourceRef<'_>,
+    spec: &S,
+    change: impl Into<crate::resource::put::PutOptions>,
+) -> Result<u8> {
+    let path = format!("{}?generation=0", resource_path(kind, name));
+    change.into().put(client, &path, spec).await
+}
+
+/// Changes one that is there.
+pub async fn set<S: Serialize + Sync>(
+    client: &Client,
+    ResourceRef { kind, name }: ResourceRef<'_>,
+    spec: &S,
+    change: &DryRunArgs,
+) -> Result<u8> {
+    let (version, _): (_, serde::de::IgnoredAny) = get(client, kind, name).await?;
+    let path = format!("{}?generation={version}", resource_path(kind, name));
+    apply_change(client, Route::put(&path), spec, change.dry_run).await
+}
+
+/// The version and the spec of one, without what is secret in it.
+pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) -> Result<(u64, S)> {
+    /// As much of it as is looked at.
+    #[derive(Deserialize)]
+    struct VersionedSpec<S> {
+        generation: u64,
+        spec: S,
+    }
+    let VersionedSpec { generation, spec } = client.get::<VersionedSpec<S>>(&resource_path(kind, name)).await?;
+    Ok((generation, spec))
+}
+
+/// Times a change is thought over again because somebody else was quicker.
+const MAX_EDIT_ATTEMPTS: u32 = 100;
+
+/// Changes something about one, whatever others change at the same time.
+pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
+    client: &Client,
+    ResourceRef { kind, name }: ResourceRef<'_>,
+    edit: impl Fn(&mut S) -> Result<()>,
+    change: impl Into<crate::resource::put::PutOptions>,
+) -> Result<u8> {
+    let (change, mut tries) = (change.into(), 0);
+    loop {
+        let (version, mut spec) = get::<S>(client, kind, name).await?;
+        edit(&mut spec)?;
+        let path = format!("{}?generation={version}", resource_path(kind, name));
+        tries += 1;
+        match change.put(client, &path, &spec).await {
+            Err(error) if error.kind == api::Kind::Conflict && tries < MAX_EDIT_ATTEMPTS => {
+                // Other conflicts, such as a port that is taken, stay however often they are tried.
+                if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {
+                    return Err(error);
+                }
+                let [pause] = base::env::random_bytes::<1>();
+                tokio::time::sleep(Duration::from_millis(u64::from(pause)) * tries.min(32) / 4).await;
+            }
+            other => return other,
+        }
+    }
+}
+
+/// Longest wait for what a noun comes to.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Waits until the container runs that a noun comes to.
+pub async fn wait_for_container(client: &Client, container: &Name) -> Result<()> {
+    let watch = format!("{}/{container}?watch=true", path::CONTAINERS);
+    let (view, _) = progress::wait_until(
+        client,
+        WaitOptions { name: container.as_str(), path: &watch, timeout: START_TIMEOUT },
+        progress::running_state,
+    )
+    .await?;
+    progress::wait_for_routes(client).await;
+    if let Some(view) = view {
+        crate::command::run::print_container_summary(client, &view).await;
+    }
+    Ok(())
+}
+
+/// The unchanged bytes of a config or secret: those of a file, or of standard input when the file is `-` or absent.
+pub fn read_content(file: Option<&str>) -> Result<Vec<u8>> {
+    let bytes = crate::input::bytes(file.unwrap_or("-"))?;
+    // A script that forgot the file has an empty standard input, and would empty the config or secret.
+    if bytes.is_empty() && file.is_none() {
+        return Err(api::Error::usage("FILE is missing, and nothing comes from standard input")
+            .hint("name a file, or - if it is to be empty"));
+    }
+    if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(mark)) {
+        let name = crate::input::name(file.unwrap_or("-"));
+        crate::output::message::note(&format!(
+            "warning: {name} starts with a byte order mark, which containers will see as part of the content"
+        ));
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,69 @@
+//! Who may do what, in one place. Pure.
+
+mod actor;
+mod table;
+
+pub use actor::Actor;
+pub use table::{Verb, route};
+
+use api::{ClusterState, Error, Result, cluster::server::ServerSpec, path};
+use std::sync::Arc;
+use wire::identity::Principal;
+
+/// Whether somebody without an API token may ask for this path. Root on the manager's socket and users administer the cluster, and so does root on any server,
+/// through the tunnel, for as long as the server belongs to the cluster. To join takes a token, whoever asks.
+pub fn authorise_without_token(state: &ClusterState, peer: &Principal, path: &str) -> Result<()> {
+    match peer {
+        _ if is_join_path(path) => Ok(()),
+        Principal::Root | Principal::User(_) => Ok(()),
+        Principal::Server { .. } => calling_server(state, peer).map(drop),
+        Principal::Anonymous | Principal::Token(_) => {
+            Err(Error::not_allowed("a token or a certificate of this cluster is needed")
+                .hint("make a token on a server: roost token create --role read"))
+        }
+    }
+}
+
+/// Whether the handler of this path checks a join token itself.
+pub fn is_join_path(path: &str) -> bool {
+    path == path::JOIN || path == api::cluster::install::BINARY
+}
+
+/// The server that asks, known by its name and by the key it joined with.
+pub fn calling_server<'a>(state: &'a ClusterState, peer: &Principal) -> Result<&'a Arc<ServerSpec>> {
+    let Principal::Server { name, fingerprint } = peer else {
+        return Err(Error::not_allowed("only an agent may ask this"));
+    };
+    match state.servers.get(name) {
+        Some(spec) if spec.key_fingerprint == *fingerprint => Ok(spec),
+        Some(_) => Err(Error::not_allowed(format!("another server joined as {name} since"))),
+        None => Err(Error::not_allowed(format!("server {name} is not in this cluster any more"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::sample;
+
+    #[tokio::test]
+    async fn only_cluster_members_are_authorised() {
+        let state = sample::control().await.cache.current().state;
+        let spec = state.servers.values().next().unwrap();
+        let server = |name: &str, fingerprint: &str| Principal::Server {
+            name: name.parse().unwrap(),
+            fingerprint: fingerprint.to_owned(),
+        };
+        let own = server(spec.name.as_str(), &spec.key_fingerprint);
+        let removed = server("gone", &spec.key_fingerprint);
+        let replaced = server(spec.name.as_str(), "0a");
+        for (who, may) in
+            [(&Principal::Root, true), (&own, true), (&removed, false), (&replaced, false), (&Principal::Anonymous, false)]
+        {
+            for path in [path::CONTAINERS, path::AGENT_KEY, path::METRICS] {
+                assert_eq!(authorise_without_token(&state, who, path).is_ok(), may, "{who} {path}");
+            }
+            assert!(authorise_without_token(&state, who, path::JOIN).is_ok(), "{who} joins, if it has a token");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Admission of nouns: what they come to has to be possible.
+
+use super::{container, place};
+use api::{
+    Bytes, ClusterState, Error, Name, Result, Timestamp,
+    cluster::state::Forward,
+    resource::{Kind, Record},
+    spec::{ContainerSpec, JobSpec, PublishedPort, validate},
+};
+use plan::PortScope;
+use std::sync::Arc;
+
+/// Largest size of all records together, as JSON, in bytes: a server is told all of them in one message if its containers have them all.
+const MAX_TOTAL_BYTES: usize = 32 << 20;
+
+/// Refuses a record with which all would be larger than a server can be told.
+pub fn check_total_size(state: &ClusterState, record: &Record) -> Result<()> {
+    let own = (record.spec.kind(), &record.name);
+    let others = Kind::ALL.iter().flat_map(|kind| state.records.of_kind(*kind));
+    let others = others.map(AsRef::as_ref).filter(|other| (other.spec.kind(), &other.name) != own);
+    let size = |record: &Record| serde_json::to_vec(&record.without_history()).map_or(0, |text| text.len());
+    let taken: usize = others.filter(|other| other.spec.size().is_some_and(|size| size.0 > SMALL_RECORD_BYTES)).map(size).sum();
+    let asked = size(record);
+    if asked as u64 <= SMALL_RECORD_BYTES || taken + asked <= MAX_TOTAL_BYTES {
+        return Ok(());
+    }
+    let free = Bytes(MAX_TOTAL_BYTES.saturating_sub(taken) as u64);
+    let error =
+        format!("{} {} is too large: configs, secrets and certificates have {free} left of 32M together", own.0.as_str(), own.1);
+    Err(Error::usage(error).hint("put large files into an image or a volume"))
+}
+
+/// Smaller ones are not counted: ten thousand of them are a few megabytes.
+const SMALL_RECORD_BYTES: u64 = 1 << 10;
+
+/// Refuses a record whose containers could not be made as it says.
+pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()> {
+    let (own, before) = ((record.spec.kind(), record.name.clone()), state.records.get(record.spec.kind(), &record.name));
+    let state = &plan::with_renames(state, record)?;
+    let expansion = plan::expand_record(state, record);
+    let floating = record.spec.floating_ip().into_iter().flat_map(|vip| &vip.servers);
+    if before.is_none() && Kind::MANAGED.contains(&own.0) {
+        container::check_name_available(state, &record.name)?;
+        floating
+            .chain(expansion.forward.iter().flat_map(|own| &own.servers))
+            .try_for_each(|server| container::check_server_alive(state, server))?;
+    }
+    for spec in expansion.containers {
+        match state.containers.get(&spec.name).filter(|_| state.owners.get(&spec.name) == Some(&own)) {
+            Some(known) => check_changed_container(state, known, spec, now)?,
+            None => drop(container::create(state, spec, now)?),
+        }
+    }
+    expansion.jobs.into_iter().try_for_each(|spec| check_job(state, spec, now))?;
+    expansion.forward.iter().try_for_each(|wanted| check_forward(state, &record.name, wanted))
+}
+
+fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: ContainerSpec, now: Timestamp) -> Result<()> {
+    let moves = known.server != spec.server;
+    // One that is made anew says so by its time.
+    if moves && known.created == spec.created {
+        return Err(Error::usage(format!("{} cannot move to another server", spec.name)).hint("delete it, and make it there"));
+    }
+    spec.server.iter().filter(|_| moves).try_for_each(|server| container::check_server_alive(state, server))?;
+    validate::check(validate::pod(&spec.template))?;
+    let new = spec.template.publish.iter().filter(|port| moves || !known.template.publish.contains(port));
+    check_ports_free(state, &new.copied().collect::<Vec<_>>(), &spec.name, PortScope::On(spec.server.as_ref()))?;
+    // Other limits need room on the server, which the trial placement below finds out.
+    let limits = |spec: &ContainerSpec| spec.template.containers.first().map(|main| main.limits.clone());
+    if !moves && limits(known) == limits(&spec) {
+        let placed = state.container_plans.get(&spec.name).and_then(|plan| Some(plan.placement.as_ref()?.server.clone()));
+        return plan::check_platform(state, &spec.template, placed.as_slice());
+    }
+    // A promotion removes both primary and replica, so the new primary must be sure of its place.
+    let (mut trial, name) = (state.clone(), spec.name.clone());
+    trial.container_plans.remove(&name);
+    trial.containers.insert(name.clone(), Arc::new(spec));
+    place(&trial, &name, now).map(drop)
+}
+
+fn check_job(state: &ClusterState, spec: JobSpec, now: Timestamp) -> Result<()> {
+    validate::check(validate::job(&spec))?;
+    let (name, known) = (spec.name.clone(), state.jobs.get(&spec.name));
+    let new = spec.template.publish.iter().filter(|port| known.is_none_or(|known| !known.template.publish.contains(port)));
+    check_ports_free(state, &new.copied().collect::<Vec<_>>(), &name, PortScope::Everywhere)?;
+    if known.is_some() {
+        return plan::check_platform(state, &spec.template, &spec.placement.servers);
+    }
+    let mut trial = state.clone();
+    trial.jobs.insert(name.clone(), Arc::new(spec));
+    place(&trial, &name, now).map(drop)
+}
+
+fn check_forward(state: &ClusterState, name: &Name, wanted: &Forward) -> Result<()> {
+    let port = |own: &Forward| PublishedPort {
+        host: own.route.port,
+        container: own.route.port,
+        count: 1,
+        protocol: own.route.protocol,
+        address: None,
+    };
+    if state.forwards.get(name).map(port) == Some(port(wanted)) {
+        return Ok(());
+    }
+    let mut reaches = wanted
+        .servers
+        .iter()
+        .map(|server| PortScope::On(Some(server)))
+        .chain(wanted.servers.is_empty().then_some(PortScope::Everywhere));
+    reaches.try_for_each(|reach| check_ports_free(state, &[port(wanted)], name, reach))
+}
+
+fn check_ports_free(state: &ClusterState, ports: &[PublishedPort], owner: &Name, reach: PortScope<'_>) -> Result<()> {
+    let mut taken = plan::ports_in_use(state, ports, reach).into_iter().chain(plan::ports_taken(state, ports, owner, reach));
+    taken.next().map_or(Ok(()), |first| Err(Error::conflict(first)))
+}

@@ -1,0 +1,182 @@
+//! Admission of volumes: finding the one that is meant, new ones, and their settings.
+
+pub mod moves;
+pub mod settings;
+
+use super::{container, mounts::check_not_deleting};
+use api::{
+    Bytes, ClusterState, Error, Name, Result, Timestamp,
+    cluster::server::Liveness,
+    view::VolumeView,
+    volume::{SnapshotCost, Storage, Volume, anonymous::Slot, request::NewVolume},
+};
+use plan::storage::volume::{mounting, servers_of};
+use std::collections::BTreeSet;
+
+/// The smallest size. A smaller file system has no room beside its own structures.
+const SIZE_MIN: Bytes = Bytes(32 << 20);
+
+/// Every volume that has a record, or that a server has reported.
+pub fn views(state: &ClusterState) -> Vec<VolumeView> {
+    let names: BTreeSet<&String> =
+        state.reports.values().flat_map(|report| &report.usage.volumes).chain(state.volumes.keys()).collect();
+    names.into_iter().flat_map(|name| views_named(state, name)).collect()
+}
+
+/// The volumes of one name. The one with a record comes first.
+pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
+    let record = state.volumes.get(name).map(AsRef::as_ref);
+    let view = |server: Option<&Name>, record: Option<&Volume>| {
+        // What may be the missing data of a volume in use is not pruned.
+        let is_meant = record.is_some() || !plan::storage::volume::servers_with_stray_data(state, name).is_empty();
+        let is_there =
+            |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
+        let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
+        let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
+        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned() }
+    };
+    let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
+    let reported = state.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
+    let others = reported.filter(|server| state.servers.contains_key(*server) && !is_recorded(*server));
+    record
+        .map(|record| view(record.holder.as_ref(), Some(record)))
+        .into_iter()
+        .chain(others.map(|server| view(Some(server), None)))
+        .collect()
+}
+
+/// The one volume that is meant.
+pub fn find(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<VolumeView> {
+    let is_on = |one: &VolumeView, server| {
+        one.server.as_ref() == Some(server) || one.record.iter().any(|own| own.servers().contains(server))
+    };
+    let mut found = views_named(state, name).into_iter().filter(|one| server.is_none_or(|server| is_on(one, server)));
+    let on = server.map(|server| format!(" on {server}")).unwrap_or_default();
+    let one = found.next().ok_or_else(|| {
+        Error::not_found(api::error::sanitise_message(format!("no volume {name}{on}"))).hint("see: roost volume list")
+    })?;
+    match (&one.server, found.next().and_then(|other| other.server)) {
+        (Some(first), Some(second)) if one.record.is_none() => {
+            Err(Error::usage(format!("{first} and {second} both have a volume {name}"))
+                .hint(format!("say which, as in --server {first}")))
+        }
+        _ => Ok(one),
+    }
+}
+
+/// Refuses a server that has files of a volume and does not answer.
+pub fn check_reachable(state: &ClusterState, name: &str, server: &Name) -> Result<()> {
+    match state.liveness(server) {
+        Liveness::Lost => Err(Error::unreachable(format!("server {server} does not answer, and volume {name} is on it"))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a volume that is being moved or deleted.
+pub fn check_not_busy(state: &ClusterState, name: &str) -> Result<()> {
+    let record = state.volumes.get(name);
+    if let Some(moving) = record.and_then(|volume| volume.moving.as_ref()) {
+        return Err(Error::conflict(format!("volume {name} is being moved to {}", moving.to))
+            .hint(format!("wait, or: roost volume move {name} --cancel")));
+    }
+    if state.transfers.values().any(|one| one.target.template.volumes().any(|own| own == name)) {
+        return Err(
+            Error::conflict(format!("volume {name} is being transferred with its container")).hint("see: roost transfer list")
+        );
+    }
+    record.map_or(Ok(()), |volume| check_not_deleting(volume))
+}
+
+/// The server that can take a snapshot of a volume now.
+pub fn snapshot_server(state: &ClusterState, view: &VolumeView) -> Result<Name> {
+    let name = &view.name;
+    view.record.iter().try_for_each(check_supports_snapshots)?;
+    check_not_busy(state, name)?;
+    let server =
+        view.server.clone().ok_or_else(|| Error::conflict(format!("volume {name} has no data until a container mounts it")))?;
+    check_reachable(state, name, &server).map(|()| server)
+}
+
+fn check_supports_snapshots(volume: &Volume) -> Result<()> {
+    match volume.capabilities().snapshots {
+        SnapshotCost::Unsupported => Err(Error::usage(format!(
+            "volume {} has the driver {}, which takes no snapshots",
+            volume.name,
+            volume.storage.driver.as_str()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The record of a volume. One that a first mount has made gets a record now, if its name means the same data everywhere.
+pub fn find_or_new_record(state: &ClusterState, name: &str, now: Timestamp) -> Result<Volume> {
+    check_not_busy(state, name)?;
+    if let Some(volume) = state.volumes.get(name) {
+        return Ok(volume.as_ref().clone());
+    }
+    if let Some(Slot { job, number }) = Slot::from_volume_name(name) {
+        return Err(Error::conflict(format!("volume {name} is an anonymous volume of {job}/{number}, and stays on its server"))
+            .hint(format!("make a named volume of it: roost volume clone {name} <name>")));
+    }
+    let used = mounting(state, name).flat_map(|(owner, _)| servers_of(state, owner)).cloned();
+    let servers: BTreeSet<Name> = views_named(state, name).into_iter().filter_map(|view| view.server).chain(used).collect();
+    if let [first, second, ..] = &Vec::from_iter(servers)[..] {
+        return Err(Error::conflict(format!(
+            "{first} and {second} both have a volume {name}, and this needs a name that only one has"
+        )));
+    }
+    Ok(Volume { name: name.to_owned(), created: now, holder: find(state, name, None)?.server, epoch: 1, ..Volume::default() })
+}
+
+/// Refuses what cannot name a volume or a snapshot.
+pub fn check_name(what: &str, name: &str) -> Result<()> {
+    let wrong = || {
+        Error::usage(api::error::sanitise_message(format!(
+            "{name:?} is not a {what}'s name: use 1 to 200 letters, digits and ._-"
+        )))
+    };
+    api::spec::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
+}
+
+/// The record of a new volume. A plain directory without a server waits for its first container.
+pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<Volume> {
+    let NewVolume { name, server, storage, labels, settings } = request.clone();
+    check_name("volume", &name)?;
+    check_storage(&storage)?;
+    check_not_busy(state, &name)?;
+    if !views_named(state, &name).is_empty() || mounting(state, &name).next().is_some() {
+        return Err(Error::conflict(format!("volume {name} exists already")).hint("see: roost volume list"));
+    }
+    server.iter().try_for_each(|server| container::check_server_alive(state, server))?;
+    let mut volume = Volume { name, created: now, storage, labels, epoch: 1, ..Volume::default() };
+    if volume.capabilities().shared && server.is_some() {
+        return Err(Error::usage("a shared volume is on no single server: leave out --server"));
+    }
+    let needs_room = !volume.capabilities().shared
+        && (volume.capabilities().quota || settings.copies > Some(1) || !settings.copy_on.is_empty());
+    let best = plan::storage::volume::copy_servers(state, &volume).into_iter().find(|server| !settings.copy_on.contains(server));
+    volume.holder = server.or(best.filter(|_| needs_room).cloned());
+    settings::apply(state, volume, &settings)
+}
+
+fn check_storage(storage: &Storage) -> Result<()> {
+    let (can, word) = (storage.driver.capabilities(), storage.driver.as_str());
+    let complaints = [
+        (storage.size.is_some() && !can.quota, format!("the driver {word} cannot limit a volume's size: use --driver btrfs")),
+        (storage.size.is_some_and(|size| size < SIZE_MIN), format!("the size is too small: use at least {SIZE_MIN}")),
+        (can.shared && storage.source.is_none(), format!("the driver {word} needs a share or pool: give --source")),
+        (!can.shared && storage.source.is_some(), format!("the driver {word} uses no share or pool: leave out --source")),
+        (storage.mode.is_some_and(|mode| mode > 0o7777), "the mode is too large: use octal digits, as in 0750".to_owned()),
+    ];
+    complaints.into_iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err(Error::usage(why)))
+}
+
+/// The server that creates, grows or deletes a volume's data. None: it has no data yet.
+pub fn data_server(state: &ClusterState, volume: &Volume) -> Result<Option<Name>> {
+    let Some(source) = &volume.storage.source else { return Ok(volume.holder.clone()) };
+    let servers = plan::storage::volume::accessible_from(state, volume).unwrap_or_default();
+    let chosen = servers.into_iter().min_by_key(|server| state.liveness(server) != Liveness::Alive);
+    chosen.map(Some).ok_or_else(|| {
+        Error::not_found(format!("no server reaches a share or pool {source} with the driver {}", volume.storage.driver.as_str()))
+    })
+}

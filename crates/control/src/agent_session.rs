@@ -1,0 +1,138 @@
+//! Server sessions: what each connected agent is told, whole and numbered, whenever it changes.
+
+use crate::{Control, propagation::SentRevision, state_cache::CachedState};
+use api::{Name, assignment::Assignment};
+use futures_util::{Stream, stream};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, time::Instant};
+
+/// Changes within this time of the last assignment go out together, so that a burst of reports is not a burst of assignments.
+const DEBOUNCE: Duration = Duration::from_millis(5);
+/// An assignment that its server has not taken after this time, whatever the reason, comes again under a new number.
+const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
+/// An assignment that was taken is repeated after this time. TCP keepalive finds a dead connection long before (`wire::tcp`).
+const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
+
+struct Session {
+    control: Control,
+    server: Name,
+    updates: watch::Receiver<CachedState>,
+    last: Option<Assignment>,
+    /// When the last one is to be repeated.
+    due: Instant,
+}
+
+/// Assignments for one server, from now on, until its record is gone.
+pub fn assignments(control: Control, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
+    let updates = control.cache.subscribe();
+    let session = Session { control, server, updates, last: None, due: base::env::timer() };
+    stream::unfold(session, |mut session| async move {
+        let next = session.next().await?;
+        Some((Arc::new(next), session))
+    })
+}
+
+impl Session {
+    async fn next(&mut self) -> Option<Assignment> {
+        match self.last {
+            Some(_) => tokio::time::sleep(DEBOUNCE).await,
+            None => self.wait_for_reports().await,
+        }
+        loop {
+            let cached = self.updates.borrow_and_update().clone();
+            let mut fresh = plan::assignment(&cached.state, &self.server, &cached.names())?;
+            match &self.last {
+                Some(last) => {
+                    fresh.generation = last.generation;
+                    if fresh != *last {
+                        return Some(self.assign_generation(fresh, &cached));
+                    }
+                    self.control
+                        .sent_revisions
+                        .record(&self.server, SentRevision { sequence: cached.sequence, generation: last.generation });
+                    if base::env::timer() >= self.due {
+                        return Some(self.repeat(fresh, &cached));
+                    }
+                }
+                None => return Some(self.assign_generation(fresh, &cached)),
+            }
+            if let Ok(Err(_)) = tokio::time::timeout_at(self.due, self.updates.changed()).await {
+                return None;
+            }
+        }
+    }
+
+    /// Waits until every server has been heard of, or is not going to be: until then names and routes would lack instances that serve,
+    /// and an agent told so would cut connections that work.
+    async fn wait_for_reports(&mut self) {
+        // An agent that started slowly still counts as away, but its report is about to come.
+        let reported = |cached: &CachedState| cached.state.reports.contains_key(&self.server);
+        let informed = self.updates.wait_for(|cached| reported(cached) && plan::has_all_reports(&cached.state));
+        let _ = tokio::time::timeout(plan::planner::liveness::START_GRACE.duration(), informed).await;
+    }
+
+    /// The same once more, as long as its server says that it has it.
+    fn repeat(&mut self, same: Assignment, cached: &CachedState) -> Assignment {
+        let has = cached.state.reports.get(&self.server).map_or(0, |report| report.generation);
+        if has < same.generation {
+            return self.assign_generation(same, cached);
+        }
+        self.due = base::env::timer() + RESEND_ACKNOWLEDGED;
+        same
+    }
+
+    fn assign_generation(&mut self, mut fresh: Assignment, cached: &CachedState) -> Assignment {
+        fresh.generation = self.control.leader.generation();
+        self.control
+            .sent_revisions
+            .record(&self.server, SentRevision { sequence: cached.sequence, generation: fresh.generation });
+        (self.last, self.due) = (Some(fresh.clone()), base::env::timer() + RESEND_UNACKNOWLEDGED);
+        fresh
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::sample;
+    use futures_util::StreamExt as _;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_agent_gets_no_assignment_before_its_first_report() {
+        let control = sample::control().await;
+        let (server, before) = (Name::parse("server", "s1").unwrap(), control.cache.current().state);
+        control.cache.update(|cached| cached.state.reports.clear());
+        for name in before.servers.keys() {
+            control.cache.set_liveness(name, api::cluster::server::Liveness::AgentAway);
+        }
+        let mut assignment = Box::pin(assignments(control.clone(), server));
+        assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_err());
+        control.cache.update(|cached| cached.state.reports = before.reports.clone());
+        assert!(tokio::time::timeout(Duration::from_secs(1), assignment.next()).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unacknowledged_assignment_is_resent_despite_unrelated_changes() {
+        let control = sample::control().await;
+        let server = Name::parse("server", "s1").unwrap();
+        let mut assignment = Box::pin(assignments(control.clone(), server.clone()));
+        let first = assignment.next().await.unwrap();
+        let busy = control.clone();
+        control.scope.job(async move {
+            loop {
+                // News of the other server, which change nothing here.
+                busy.cache.update(|cached| cached.state.revision += 1);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        let second = assignment.next().await.unwrap();
+        assert!(second.generation > first.generation);
+        control.cache.update(|cached| {
+            let mut report = cached.state.reports.get(&server).unwrap().as_ref().clone();
+            report.generation = second.generation;
+            cached.state.reports.insert(server.clone(), Arc::new(report));
+        });
+        assert_eq!(assignment.next().await.unwrap().generation, second.generation, "taken, and repeated as it is");
+        control.scope.stop();
+    }
+}

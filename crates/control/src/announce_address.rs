@@ -1,0 +1,39 @@
+//! Calls the servers that are silent, and says where this manager is: they may look for it where it was.
+
+use crate::{Control, http::advertised_address};
+use api::{cluster::server::Liveness, path};
+use futures_util::future::join_all;
+use http::Method;
+use serde::de::IgnoredAny;
+use std::time::Duration;
+
+/// Servers are called this often. They live by what they were last told for much longer.
+const PERIOD: Duration = Duration::from_secs(3);
+/// One that is there answers within this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For ever.
+pub fn start(control: &Control) {
+    let calling = control.clone();
+    control.scope.component("call", async move {
+        loop {
+            tokio::time::sleep_until(base::env::next_tick(PERIOD)).await;
+            announce_to_silent_servers(&calling).await;
+        }
+    });
+}
+
+async fn announce_to_silent_servers(control: &Control) {
+    let Ok(here) = advertised_address(control) else { return };
+    let state = control.cache.current().state;
+    let silent = state.servers.values().filter(|server| {
+        server.name != control.server && matches!(state.liveness(&server.name), Liveness::AgentAway | Liveness::Lost)
+    });
+    let calls = silent.filter(|server| server.accepts_inbound()).map(|server| async {
+        let client = control.agents.client(server)?.with_timeout(REQUEST_TIMEOUT);
+        client.send::<_, IgnoredAny>(Method::POST, path::MANAGER, &here).await
+    });
+    for error in join_all(calls).await.into_iter().filter_map(Result::err) {
+        tracing::debug!(%error, "a silent server");
+    }
+}

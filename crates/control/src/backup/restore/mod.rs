@@ -1,0 +1,112 @@
+//! Restores something in a running cluster. A restore is planned and checked before it begins, so a dry run sees its refusals.
+
+mod check;
+mod files;
+mod images;
+mod records;
+mod source;
+mod workload;
+
+use super::{BackupContext, Completion};
+use api::{
+    Error, Name, Result,
+    backup::{BackupRestore, Point, Subject},
+    resource::{Kind, Spec},
+};
+use files::FileRestore;
+use records::RecordRestore;
+use source::Source;
+use workload::WorkloadRestore;
+
+/// A restore that nothing stands against.
+pub struct Restore {
+    point: Point,
+    scope: Scope,
+    warnings: Vec<String>,
+}
+
+enum Scope {
+    /// A volume, database, container or job.
+    Workload(Box<WorkloadRestore>),
+    /// A config or secret.
+    Record(Box<RecordRestore>),
+    /// A file or directory of a volume.
+    Files(Box<FileRestore>),
+}
+
+impl Restore {
+    /// Reads the repository, and changes nothing.
+    pub async fn prepare(job: &BackupContext, asked: &BackupRestore) -> Result<Self> {
+        let subject = asked.only.as_ref().unwrap_or(&job.spec.subject);
+        check::options(subject, asked)?;
+        let target = target(subject, asked.name.clone())?;
+        let source = Source::read(job, subject, asked).await?;
+        let scope = match subject {
+            _ if asked.path.is_some() => Scope::Files(Box::new(FileRestore::plan(job, &source, asked)?)),
+            Subject::Config(name) => Scope::record(job, name, source.record(Kind::Config, name)?, asked)?,
+            Subject::Secret(name) => Scope::record(job, name, source.record(Kind::Secret, name)?, asked)?,
+            _ => Scope::Workload(Box::new(WorkloadRestore::plan(job, &source, target, asked)?)),
+        };
+        let mut warnings = Vec::new();
+        if let Scope::Workload(restore) = &scope {
+            warnings.extend(restore.warnings.iter().cloned());
+            // The newest point is the default, and after a loss it has the empty volume.
+            let holds = job.status().held.into_iter().filter(|hold| asked.point.is_none() && restore.has_volume(&hold.volume));
+            warnings.extend(holds.map(|hold| {
+                format!(
+                    "volume {} lost data before this restore point: to get that back, use --point {}",
+                    hold.volume, hold.point
+                )
+            }));
+        }
+        Ok(Self { point: source.point, scope, warnings: plan::backup::omitted::truncate(warnings) })
+    }
+
+    /// What it restores, where, and from when.
+    pub fn summary(&self) -> String {
+        let what = match &self.scope {
+            Scope::Workload(restore) => restore.summary(),
+            Scope::Record(restore) => restore.summary(),
+            Scope::Files(restore) => restore.summary(),
+        };
+        format!("{what} from {} of {}", self.point.id, self.point.time)
+    }
+
+    /// What the restore point lacks, and what is left as it is.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    pub(super) async fn run(&self, job: &BackupContext) -> Result<Completion> {
+        let Completion { summary: remarks, warnings } = match &self.scope {
+            Scope::Workload(restore) => restore.run(job, &self.point).await?,
+            Scope::Record(restore) => restore.run(job).await?,
+            Scope::Files(restore) => restore.run(job).await?,
+        };
+        Ok(Completion {
+            summary: format!("restored {}{remarks}", self.summary()),
+            warnings: [self.warnings.clone(), warnings].concat(),
+        })
+    }
+}
+
+impl Scope {
+    fn record(job: &BackupContext, name: &Name, spec: Spec, asked: &BackupRestore) -> Result<Self> {
+        let restore = RecordRestore { name: asked.name.as_ref().unwrap_or(name).clone(), spec, replace: asked.replace };
+        restore.decide(&job.control, &job.control.cache.current()).map(|_| Self::Record(Box::new(restore)))
+    }
+}
+
+fn target(subject: &Subject, name: Option<Name>) -> Result<Subject> {
+    match (subject, name) {
+        (Subject::Cluster, _) => Err(Error::usage("name what to take from the cluster's backup, as in --only volume/data")
+            .hint("for the whole cluster, on a bare server: roost restore <repository>")),
+        (_, None) => Ok(subject.clone()),
+        (Subject::Volume(_), Some(name)) => Ok(Subject::Volume(name.to_string())),
+        (Subject::Container(_), Some(name)) => Ok(Subject::Container(name)),
+        (Subject::Job(_), Some(name)) => Ok(Subject::Job(name)),
+        (Subject::Config(_), Some(name)) => Ok(Subject::Config(name)),
+        (Subject::Secret(_), Some(name)) => Ok(Subject::Secret(name)),
+        (Subject::Db(_), Some(name)) => Ok(Subject::Db(name)),
+    }
+}

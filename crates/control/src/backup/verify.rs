@@ -1,0 +1,152 @@
+//! Proves the newest restore point: checks the repository, restores everything, and runs each check in a throw-away container.
+
+use super::{BackupContext, Completion, definitions::Definitions, instance, recover::RecoveredStore, session::Session};
+use crate::{clock, proxy};
+use api::{
+    ClusterState, Error, Name, Result,
+    backup::{
+        Point, Subject,
+        contents::{Check, Contents, Workload},
+        session::{Order, Task},
+    },
+    image::ImageRecord,
+    network::connectivity::{ConnectivityProbe, Outcome, ProbeKind},
+    path,
+    plan::Placement,
+    report::Phase,
+    spec::{ContainerSpec, PodTemplate, Power, Source},
+    stream::ExecRequest,
+};
+use plan::backup::restored_container;
+use std::{
+    net::{Ipv4Addr, SocketAddrV4},
+    time::Duration,
+};
+
+/// Time between two tries of a check.
+const CHECK_RETRY_DELAY: Duration = Duration::from_millis(300);
+
+pub async fn run(job: &BackupContext) -> Result<Completion> {
+    let point = newest_verified_point(job).await?;
+    let (mut checked, mut warnings) = (Vec::new(), Vec::new());
+    // The lead's part comes first, because it has the images.
+    let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
+    parts.sort_by_key(|(server, _)| *server != point.lead);
+    for (server, snapshot) in parts {
+        let has_cluster = server == point.lead && job.spec.subject == Subject::Cluster;
+        let mut session = Session::open(job, &job.first_alive([server])).await?;
+        let contents: Contents = session.task(Task::Open(snapshot)).await?;
+        warnings.extend(contents.omitted.iter().cloned());
+        checked.extend(prove_part(&mut session, contents, has_cluster).await?);
+        session.close().await;
+    }
+    job.update_status(|status| (status.proven, status.proven_point) = (Some(clock::now()), Some(point.id.clone()))).await?;
+    let checks = if checked.is_empty() { "no check to run".to_owned() } else { format!("checked {}", checked.join(", ")) };
+    Ok(Completion { summary: format!("proved {}: restored and verified {}, {checks}", point.id, point.size), warnings })
+}
+
+/// The newest complete restore point of an undamaged repository.
+async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
+    let (mut session, series) = (Session::open(job, &job.reader_server()).await?, job.series());
+    let points = Point::from_snapshots(&session.list().await?);
+    session.set_activity("checking the repository");
+    session.task::<()>(Task::Check).await?;
+    // A point that a wrong clock dated in the future must not be proven in place of the last one that was saved.
+    let (saved, now) = (job.status().saved, clock::now());
+    let is_candidate =
+        |point: &Point| point.series == series && point.complete && (point.time <= now || Some(point.time) == saved);
+    match (points.into_iter().rfind(is_candidate), saved) {
+        (Some(point), saved) if Some(point.time) >= saved => Ok(point),
+        (_, Some(saved)) => Err(Error::failed(format!("the restore point of {saved} is missing from {}", job.spec.to))),
+        (_, None) => Err(Error::not_found(format!("backup {} has no complete restore point yet", job.name))),
+    }
+}
+
+/// Returns the names of the instances that were checked.
+async fn prove_part(session: &mut Session<'_>, contents: Contents, has_cluster: bool) -> Result<Vec<String>> {
+    let job = session.job;
+    let directory: String = session.task(Task::Fetch(None)).await?;
+    if has_cluster {
+        RecoveredStore::read(&session.task(Task::State).await?)?;
+    } else if contents.has_state {
+        Definitions::read(&session.task(Task::State).await?)?.verify()?;
+    }
+    for digest in contents.images {
+        session.order::<ImageRecord>(Order::Import(digest)).await?;
+    }
+    let checked: Vec<_> = contents.workloads.into_iter().filter(|workload| !workload.checks.is_empty()).collect();
+    for workload in &checked {
+        let tried = start_and_check(
+            session,
+            workload,
+            restored_container::isolated_template(&workload.template, &job.name, &contents.volumes, &directory),
+        )
+        .await;
+        instance::remove_proofs(&job.control, |backup| backup == job.name.as_str()).await?;
+        tried?;
+    }
+    Ok(checked.into_iter().map(|workload| workload.name).collect())
+}
+
+async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut template: PodTemplate) -> Result<()> {
+    let (job, ClusterState { rendered, records, .. }) = (session.job, session.job.cluster_state());
+    session.set_activity(&format!("checking a copy of {}", original.name));
+    // A database may have lost a user since, and with it a file. A config or secret may have been deleted.
+    for member in &mut template.containers {
+        member.files.retain(|file| !matches!(&file.from, Source::Rendered(key) if !rendered.contains_key(key)));
+        member.files.retain(|file| file.from.resource().is_none_or(|(kind, name)| records.get(kind, name).is_some()));
+    }
+    let name = Name::parse("container", &format!("proof-{}", hex::encode(base::env::random_bytes::<6>())))?;
+    let spec = restored_container::stopped_spec(name, template, &session.server, clock::now());
+    let at = instance::create(session, &spec, original).await?;
+    instance::put(&job.control, &ContainerSpec { power: Power::On, ..spec }).await?;
+    for check in &original.checks {
+        retry_check(job, &at, check).await.map_err(|why| Error {
+            details: why.details,
+            ..Error::failed(format!("the restored copy of {} fails its check: {}", original.name, why.message))
+        })?;
+    }
+    Ok(())
+}
+
+/// Tries a check until it passes, because the program may need time to start.
+async fn retry_check(job: &BackupContext, at: &Placement, check: &Check) -> Result<()> {
+    let mut last = Error::failed(format!("it did not end within {}", job.spec.hook_timeout));
+    let tries = async {
+        while let Err(error) = run_check(job, at, check).await {
+            last = error;
+            tokio::time::sleep(CHECK_RETRY_DELAY).await;
+            check_still_running(job, at)?;
+        }
+        Ok(())
+    };
+    let ended = tokio::time::timeout(job.spec.hook_timeout.duration(), tries).await;
+    ended.unwrap_or(Err(last))
+}
+
+fn check_still_running(job: &BackupContext, at: &Placement) -> Result<()> {
+    let report = job.cluster_state().report_of(at).cloned();
+    let ended = report.filter(|report| report.phase == Phase::Failed || report.phase == Phase::Exited && report.has_run());
+    let Some(report) = ended else { return Ok(()) };
+    let why = report.message.unwrap_or_else(|| format!("its program exited with code {}", report.exit_code.unwrap_or_default()));
+    Err(Error { details: report.last_lines, ..Error::failed(why) })
+}
+
+async fn run_check(job: &BackupContext, at: &Placement, check: &Check) -> Result<()> {
+    let agent = proxy::agent(&job.control, &job.cluster_state(), &at.server)?;
+    match check {
+        Check::Command(command) => {
+            let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(job.name.clone(), command.clone()) };
+            let stream = agent.upgrade(&format!("{}/{}/exec", path::INSTANCES, at.id), &request).await?;
+            let ended = wire::framing::exec::run(stream, tokio::io::empty(), tokio::io::sink()).await?;
+            let failure = Error::failed(format!("the command exited with code {}", ended.code));
+            ended.success_or(failure)
+        }
+        Check::Port(port) => {
+            let attempt =
+                ConnectivityProbe { from: Some(at.id), what: ProbeKind::Connect(SocketAddrV4::new(Ipv4Addr::LOCALHOST, *port)) };
+            let outcomes: Vec<Outcome> = agent.send(http::Method::POST, path::REACH, &[attempt]).await?;
+            (outcomes == [Outcome::Fine]).then_some(()).ok_or_else(|| Error::failed(format!("port {port} accepts no connection")))
+        }
+    }
+}

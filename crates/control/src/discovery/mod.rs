@@ -1,0 +1,225 @@
+//! The one true state of service discovery: one loop decides what is asked, one command after the other, and answers when it is on the disk.
+//!
+//! Commands that wait are decided together and written in one commit, so that they share a flush of the disk. What follows from the cluster's
+//! containers is told by [`Discovery::derive`], and stored nowhere. Endpoints follow [`feed`], which has every change once and in order.
+
+mod command_batch;
+mod feed;
+pub mod publish;
+
+pub use feed::Feed;
+
+use crate::{Control, ControlError, clock, state_cache::decode};
+use api::{Error, Result, cluster::store_key};
+use command_batch::Round;
+use discovery::{Change, Command, Entry, Outcome, State};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{Mutex, mpsc, oneshot},
+    time::timeout,
+};
+
+/// Requests that may wait to be decided. One more has to wait for its place.
+const WAITING_MAX: usize = 1024;
+/// Commands that are decided together: enough to share a flush among, few enough that the first does not wait long.
+const MAX_BATCH_COMMANDS: usize = 512;
+/// How late what happens by itself may be.
+const TICK: Duration = Duration::from_millis(100);
+/// Indexes of one leader. The next one's begin behind them; all of them fit into the whole numbers that JSON's readers know, 2^53.
+const INDEXES_PER_EPOCH: u64 = 1 << 32;
+
+/// Who asks the loop, and who hears of it. Cheap to clone.
+#[derive(Clone)]
+pub struct Discovery {
+    requests: mpsc::Sender<PendingRequest>,
+    waiting: Arc<Mutex<mpsc::Receiver<PendingRequest>>>,
+    feed: Arc<Feed>,
+}
+
+/// What somebody waits for.
+struct PendingRequest {
+    request: Request,
+    reply: oneshot::Sender<Result<Vec<Outcome>>>,
+}
+
+enum Request {
+    Commands(Vec<Command>),
+    Derived(Vec<Entry>),
+}
+
+impl Default for Discovery {
+    fn default() -> Self {
+        let (requests, waiting) = mpsc::channel(WAITING_MAX);
+        Self { requests, waiting: Arc::new(Mutex::new(waiting)), feed: Arc::default() }
+    }
+}
+
+impl Discovery {
+    /// Decides commands in this order. What they changed is on the disk when this returns.
+    pub async fn submit(&self, commands: Vec<Command>) -> Result<Vec<Outcome>> {
+        self.send_request(Request::Commands(commands)).await
+    }
+
+    /// Makes the entries that follow from the cluster's containers be these and no others. Endpoints are told only what differs.
+    pub async fn derive(&self, entries: Vec<Entry>) -> Result<()> {
+        self.send_request(Request::Derived(entries)).await.map(drop)
+    }
+
+    /// What endpoints follow.
+    pub fn feed(&self) -> Arc<Feed> {
+        Arc::clone(&self.feed)
+    }
+
+    async fn send_request(&self, request: Request) -> Result<Vec<Outcome>> {
+        let (reply, answer) = oneshot::channel();
+        let ending = || Error::unreachable("the manager is ending");
+        self.requests.send(PendingRequest { request, reply }).await.map_err(|_| ending())?;
+        answer.await.map_err(|_| ending())?
+    }
+}
+
+/// Reads what is stored, and begins to decide.
+pub(crate) async fn start(control: &Control) -> Result<(), ControlError> {
+    let mut state = load(control).await?;
+    let renewed = state.extend_deadlines(clock::now().0);
+    state.apply(control.leader.epoch() * INDEXES_PER_EPOCH, &renewed);
+    control.discovery.feed.reset(state.clone());
+    control.scope.component("service discovery", run_loop(control.clone(), state));
+    Ok(())
+}
+
+async fn load(control: &Control) -> Result<State, ControlError> {
+    let (_, entries) = control.store.read(store_key::DISCOVERY).await?;
+    let changes = entries.iter().map(|entry| decode::<Change>(&entry.key, &entry.value)).collect::<Result<Vec<_>, _>>()?;
+    let mut state = State::default();
+    state.apply(control.leader.epoch() * INDEXES_PER_EPOCH, &changes);
+    state.touch_all();
+    Ok(state)
+}
+
+async fn run_loop(control: Control, mut state: State) -> Result<(), String> {
+    let mut waiting = control.discovery.waiting.lock().await;
+    let mut looked = 0;
+    loop {
+        let asks = receive_batch(&mut waiting, !state.deadlines.is_empty()).await;
+        let now = clock::now().0;
+        let mut round = Round::new(&state, now);
+        if now >= looked + TICK.as_millis() as u64 {
+            round.apply_deadlines();
+            looked = now;
+        }
+        let outcomes: Vec<_> = asks.iter().map(|ask| apply_request(&mut round, &ask.request)).collect();
+        let written = round.write(&control, &state).await;
+        if written.is_ok() {
+            state = round.publish(&control.discovery.feed);
+        }
+        for (ask, outcome) in asks.into_iter().zip(outcomes) {
+            // Whoever asked may have gone.
+            let _ = ask.reply.send(written.clone().map(|()| outcome));
+        }
+    }
+}
+
+/// Waits for somebody to ask, or for what happens by itself, and takes all who ask now.
+async fn receive_batch(waiting: &mut mpsc::Receiver<PendingRequest>, is_due_soon: bool) -> Vec<PendingRequest> {
+    let first = match is_due_soon {
+        true => timeout(TICK, waiting.recv()).await.ok().flatten(),
+        false => waiting.recv().await,
+    };
+    let size = |ask: &PendingRequest| if let Request::Commands(commands) = &ask.request { commands.len() } else { 1 };
+    let mut count = first.as_ref().map_or(MAX_BATCH_COMMANDS, size);
+    let mut asks: Vec<PendingRequest> = first.into_iter().collect();
+    while count < MAX_BATCH_COMMANDS
+        && let Ok(next) = waiting.try_recv()
+    {
+        count += size(&next);
+        asks.push(next);
+    }
+    asks
+}
+
+fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
+    match request {
+        Request::Commands(commands) => commands.iter().map(|command| round.decide(command)).collect(),
+        Request::Derived(entries) => {
+            round.derive(entries.clone());
+            Vec::new()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{http::sample, leader};
+    use discovery::{Answer, KeyCommand, Node, Registration, Service, Verb};
+    use futures_util::StreamExt as _;
+
+    /// What the next manager is, with the store of the one before.
+    async fn successor(control: &Control) -> Control {
+        let leader = leader::claim(&*control.store, &control.server).await.unwrap();
+        let next = Control { leader, discovery: Discovery::default(), ..control.clone() };
+        start(&next).await.unwrap();
+        next
+    }
+
+    fn set(key: &str, value: &str) -> Command {
+        Command::Key(KeyCommand { verb: Verb::Set, key: key.to_owned(), value: value.to_owned(), ..KeyCommand::default() })
+    }
+
+    #[tokio::test]
+    async fn acknowledged_writes_and_index_order_survive_a_manager_change() {
+        let first = successor(&sample::control().await).await;
+        let writes = (0..100).map(|n| first.discovery.submit(vec![set(&format!("k{n}"), "1"), set("shared", &n.to_string())]));
+        let outcomes = futures_util::future::join_all(writes).await;
+        let last = outcomes.iter().flat_map(|all| all.as_ref().unwrap()).map(|outcome| match outcome {
+            Outcome::Answered(answered) => answered.index,
+            Outcome::Refused(error) => panic!("{error}"),
+        });
+        let last = last.max().unwrap();
+        let second = successor(&first).await;
+        let state = second.discovery.feed().current();
+        assert_eq!(state.pairs.len(), 101);
+        assert_eq!(state.pairs.get("shared").unwrap().stamp.modified, last);
+        assert!(state.index() > last && state.index() < 1 << 53);
+        // The leader before can write nothing any more.
+        assert!(first.discovery.submit(vec![set("late", "1")]).await.is_err());
+        assert!(first.discovery.feed().current().pairs.get("late").is_none());
+    }
+
+    #[tokio::test]
+    async fn derived_entries_are_published_but_not_stored() {
+        let control = successor(&sample::control().await).await;
+        let node = Node { name: "s1".to_owned(), address: "10.0.1.2".to_owned(), ..Node::default() };
+        let service = Service { node: "s1".to_owned(), id: "c1".to_owned(), name: "web".to_owned(), ..Service::default() };
+        let wish = Registration { node: Some(node.clone()), service: Some(service.clone()), ..Registration::default() };
+        control.discovery.submit(vec![Command::Register(wish)]).await.unwrap();
+        assert_eq!(control.store.read(store_key::DISCOVERY).await.unwrap().1.len(), 2);
+        control.discovery.derive(vec![Entry::Node(node), Entry::Service(service)]).await.unwrap();
+        assert_eq!(control.store.read(store_key::DISCOVERY).await.unwrap().1.len(), 0, "they are the cluster's now");
+        assert!(control.discovery.feed().current().group("web").is_some());
+        control.discovery.derive(Vec::new()).await.unwrap();
+        assert!(control.discovery.feed().current().nodes.is_empty());
+    }
+
+    #[tokio::test]
+    async fn endpoints_receive_the_whole_state_once_and_then_each_change() {
+        let control = successor(&sample::control().await).await;
+        control.discovery.submit((0..1500).map(|n| set(&format!("k{n}"), "1")).collect()).await.unwrap();
+        let mut replica = State::default();
+        let mut batches = Box::pin(control.discovery.feed().follow(0));
+        while replica.pairs.len() < 1500 {
+            let batch = batches.next().await.unwrap();
+            replica.apply(batch.index, &batch.changes);
+        }
+        let outcome = control.discovery.submit(vec![set("new", "1")]).await.unwrap().remove(0);
+        let Outcome::Answered(answered) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(answered.answer, Answer::Written(true));
+        let batch = batches.next().await.unwrap();
+        assert_eq!((batch.index, batch.begin, batch.changes.len()), (answered.index, false, 1));
+        // Who was there a moment ago is told only what is new.
+        let mut again = Box::pin(control.discovery.feed().follow(replica.index()));
+        assert_eq!(again.next().await.unwrap().changes.len(), 0);
+        assert_eq!(*again.next().await.unwrap(), *batch);
+    }
+}

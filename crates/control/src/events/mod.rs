@@ -1,0 +1,188 @@
+//! What happened, for people: in a file beside the store, so that events outlive this process, and the latest in memory. Never an input
+//! to a decision.
+
+mod file;
+
+use api::{
+    cluster::event::{Event, ObjectKind},
+    primitives::quantity::Timestamp,
+};
+use base::{supervise::Scope, sync::IgnorePoison as _};
+use std::{
+    collections::VecDeque,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+/// Events kept. Older ones are gone.
+const MAX_EVENTS: usize = 10_000;
+/// Events kept in memory once the file has them: what those ask for who follow. Older ones are read from the file.
+const CACHED_EVENTS: usize = 500;
+/// A disk that did not take events is tried again after this time.
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// What happened, oldest first.
+pub struct Events {
+    path: PathBuf,
+    latest: Mutex<Latest>,
+    last: watch::Sender<u64>,
+}
+
+/// Events in memory.
+#[derive(Default)]
+struct Latest {
+    events: VecDeque<Event>,
+    /// Number of the last event in the file.
+    written: u64,
+}
+
+impl Latest {
+    fn last(&self) -> u64 {
+        self.events.back().map_or(0, |event| event.sequence)
+    }
+
+    fn after(&self, sequence: u64) -> Vec<Event> {
+        let first = self.events.partition_point(|event| event.sequence <= sequence);
+        self.events.range(first..).cloned().collect()
+    }
+
+    /// Lets go of what the file has, and of the oldest if it takes none.
+    fn trim(&mut self) {
+        let written = self.events.partition_point(|event| event.sequence <= self.written);
+        let excess =
+            self.events.len().saturating_sub(CACHED_EVENTS).min(written).max(self.events.len().saturating_sub(MAX_EVENTS));
+        self.events.drain(..excess);
+    }
+}
+
+impl Events {
+    /// Goes on behind what is in the file. One that cannot be read counts as empty.
+    pub fn open(path: &Path) -> Self {
+        let events = file::read(path, CACHED_EVENTS);
+        let latest = Latest { written: events.back().map_or(0, |event| event.sequence), events };
+        Self { path: path.to_owned(), last: watch::Sender::new(latest.written), latest: Mutex::new(latest) }
+    }
+
+    fn latest(&self) -> MutexGuard<'_, Latest> {
+        self.latest.lock().ignore_poison()
+    }
+
+    /// Writes what happens to the file, for ever.
+    pub async fn run_writer(self: Arc<Self>) -> Result<(), String> {
+        let mut written = self.latest().written;
+        let mut file = file::Writer::new(self.path.clone());
+        loop {
+            self.wait(written).await;
+            let fresh = self.latest().after(written);
+            let last = fresh.last().map_or(written, |event| event.sequence);
+            let (back, result) = Scope::blocking(move || {
+                let result = file.append(&fresh);
+                (file, result)
+            })
+            .await?;
+            file = back;
+            match result {
+                Ok(()) => {
+                    written = last;
+                    let mut latest = self.latest();
+                    latest.written = last;
+                    latest.trim();
+                }
+                // What is still in memory then is written later.
+                Err(error) => {
+                    tracing::warn!(%error, "events cannot be written down");
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Something happened.
+    pub fn record(&self, noun: ObjectKind, name: impl Into<String>, message: impl Into<String>) {
+        let (name, message) = (name.into(), message.into());
+        tracing::info!(?noun, name, message, "event");
+        let mut latest = self.latest();
+        let sequence = latest.last() + 1;
+        latest.events.push_back(Event { sequence, at: Timestamp(base::env::now_millis()), noun, name, message });
+        latest.trim();
+        self.last.send_replace(sequence);
+    }
+
+    /// Number of the latest event.
+    pub fn last(&self) -> u64 {
+        self.latest().last()
+    }
+
+    /// Events after this number, oldest first.
+    pub async fn after(&self, sequence: u64) -> Vec<Event> {
+        let (first, latest) = {
+            let latest = self.latest();
+            (latest.events.front().map_or(0, |event| event.sequence), latest.after(sequence))
+        };
+        if first <= sequence + 1 {
+            return latest;
+        }
+        let path = self.path.clone();
+        // What is not in memory was in the file before it left.
+        let mut events = Scope::blocking(move || file::read(&path, MAX_EVENTS)).await.unwrap_or_default();
+        events.retain(|event| event.sequence > sequence && event.sequence < first);
+        let excess = (events.len() + latest.len()).saturating_sub(MAX_EVENTS);
+        events.into_iter().skip(excess).chain(latest).collect()
+    }
+
+    /// Waits for an event after this number.
+    pub async fn wait(&self, sequence: u64) {
+        let _ = self.last.subscribe().wait_for(|last| *last > sequence).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(events: &[Event]) -> Vec<u64> {
+        events.iter().map(|event| event.sequence).collect()
+    }
+
+    /// Waits until all are in the file.
+    async fn wait_until_written(events: &Events) {
+        let is_written = |latest: MutexGuard<'_, Latest>| latest.written == latest.last();
+        while !is_written(events.latest()) {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn events_and_sequence_numbers_survive_a_manager_restart() {
+        let top = tempfile::tempdir().unwrap();
+        let path = top.path().join("events");
+        for round in 0..3_u64 {
+            let (events, scope) = (Arc::new(Events::open(&path)), Scope::new());
+            assert_eq!(numbers(&events.after(0).await), (1..=round * 2).collect::<Vec<_>>());
+            scope.component("file", Arc::clone(&events).run_writer());
+            events.record(ObjectKind::Job, "web", format!("round {round}"));
+            events.record(ObjectKind::Server, "s1", "a line\nand another");
+            wait_until_written(&events).await;
+            assert_eq!(file::read(&path, MAX_EVENTS), events.after(0).await);
+            scope.stop();
+        }
+    }
+
+    #[tokio::test]
+    async fn memory_holds_recent_and_unwritten_events() {
+        let top = tempfile::tempdir().unwrap();
+        let (events, scope) = (Arc::new(Events::open(&top.path().join("events"))), Scope::new());
+        let many = CACHED_EVENTS as u64 * 3;
+        (0..many).for_each(|_| events.record(ObjectKind::Job, "web", "scaled"));
+        assert_eq!(events.latest().events.len() as u64, many);
+        scope.component("file", Arc::clone(&events).run_writer());
+        wait_until_written(&events).await;
+        assert_eq!(events.latest().events.len(), CACHED_EVENTS);
+        for after in [0, 10, many - CACHED_EVENTS as u64, many - 1, many] {
+            assert_eq!(numbers(&events.after(after).await), (after + 1..=many).collect::<Vec<_>>());
+        }
+        scope.stop();
+    }
+}

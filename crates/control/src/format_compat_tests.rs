@@ -1,0 +1,105 @@
+//! Opens the store and the assignment in `compat/format-1`, and checks that no stored field is lost when a record is read and written again.
+
+use crate::{
+    state_cache::CachedState,
+    tokens::record::{BearerRecord, JoinRecord, RegistryToken},
+};
+use api::{cluster::store_key, resource::Kind};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+use std::{fs, path::Path, process::Command};
+use store::{Store as _, embedded::Embedded};
+
+/// Reads JSON as a record's type, and writes it again.
+type RoundTrip = fn(&Value) -> serde_json::Result<Value>;
+
+fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> serde_json::Result<Value> {
+    serde_json::to_value(serde_json::from_slice::<T>(&serde_json::to_vec(stored)?)?)
+}
+
+/// Every kind of record of format 1, by the start of its key.
+const RECORDS: &[(&str, RoundTrip)] = &[
+    (store_key::CLUSTER, round_trip::<api::spec::ClusterSpec>),
+    (store_key::FORMAT, round_trip::<u32>),
+    (store_key::NEXT_INSTANCE, round_trip::<u64>),
+    (store_key::NEXT_SERVER, round_trip::<u16>),
+    (store_key::LEADER, round_trip::<crate::leader::Record>),
+    (store_key::SERVERS, round_trip::<api::cluster::server::ServerSpec>),
+    (store_key::JOBS, round_trip::<api::spec::JobSpec>),
+    (store_key::CONTAINERS, round_trip::<api::spec::ContainerSpec>),
+    (store_key::JOB_PLANS, round_trip::<api::plan::JobPlan>),
+    (store_key::CONTAINER_PLANS, round_trip::<api::plan::ContainerPlan>),
+    (store_key::IMAGES, round_trip::<api::image::ImageRecord>),
+    (store_key::APPS, round_trip::<api::cluster::app::AppRecord>),
+    (store_key::VOLUMES, round_trip::<api::volume::Volume>),
+    (store_key::RENEWALS, round_trip::<api::Timestamp>),
+    (store_key::SCHEDULES, round_trip::<api::volume::request::ContainerSchedule>),
+    (store_key::TRANSFERS, round_trip::<api::cluster::transfer::Transfer>),
+    (store_key::ENDED_TRANSFERS, round_trip::<api::cluster::transfer::TransferView>),
+    (store_key::RESOURCES, round_trip::<api::resource::Record>),
+    (store_key::ISSUED, round_trip::<api::resource::frontend::https::Issued>),
+    (store_key::ACME_ACCOUNTS, round_trip::<String>),
+    (store_key::WEBHOOKS, round_trip::<crate::webhooks::Cursor>),
+    (store_key::KEYRING, round_trip::<api::cluster::keyring::Keyring>),
+    (store_key::TOKENS, round_trip::<JoinRecord>),
+    (store_key::API_TOKENS, round_trip::<BearerRecord>),
+    (store_key::REGISTRY_MANIFESTS, round_trip::<api::image::registry::ManifestRecord>),
+    (store_key::REGISTRY_TOKENS, round_trip::<RegistryToken>),
+    (store_key::REGISTRY_SETTINGS, round_trip::<api::image::registry::RegistrySettings>),
+    (store_key::DISCOVERY, round_trip::<::discovery::Change>),
+    (api::backup::KEY_PREFIX, round_trip::<api::backup::Status>),
+];
+
+/// The kinds of named resources in format 1.
+const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
+
+/// The paths of the stored values that are missing or different in `written`. Added fields are allowed.
+fn lost_fields(stored: &Value, written: Option<&Value>, path: &str) -> Vec<String> {
+    match (stored, written) {
+        (Value::Object(fields), Some(Value::Object(kept))) => {
+            fields.iter().flat_map(|(name, value)| lost_fields(value, kept.get(name), &format!("{path}.{name}"))).collect()
+        }
+        (Value::Array(items), Some(Value::Array(kept))) if items.len() == kept.len() => {
+            items.iter().zip(kept).flat_map(|(item, kept)| lost_fields(item, Some(kept), &format!("{path}[]"))).collect()
+        }
+        _ if written == Some(stored) => Vec::new(),
+        _ => vec![path.to_owned()],
+    }
+}
+
+fn unpack_fixture() -> tempfile::TempDir {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat/format-1.tar.zst");
+    let folder = tempfile::tempdir().unwrap();
+    let members = ["state/store.redb", "state/agent/ledger/assignment.json"];
+    assert!(Command::new("tar").arg("-xf").arg(archive).args(members).current_dir(&folder).status().unwrap().success());
+    folder
+}
+
+#[tokio::test]
+async fn every_record_of_format_1_is_read_whole() {
+    let folder = unpack_fixture();
+    let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
+    let (mut cached, mut missing) = (CachedState::default(), Vec::new());
+    for entry in &entries {
+        cached.apply_change(&entry.key, Some((&entry.value, 1))).unwrap();
+        let (_, round_trip) = RECORDS.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
+        let stored = serde_json::from_slice(&entry.value).unwrap();
+        missing.extend(lost_fields(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
+    }
+    assert_eq!(missing, Vec::<String>::new(), "these stored fields are lost or changed");
+
+    let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.as_str() == *word), "{word}"));
+    let kinds = resources
+        .map(|word| format!("{}{word}/", store_key::RESOURCES))
+        .chain(RECORDS.iter().map(|(prefix, _)| (*prefix).into()));
+    let absent: Vec<String> = kinds.filter(|prefix| !entries.iter().any(|entry| entry.key.starts_with(prefix))).collect();
+    assert_eq!(absent, Vec::<String>::new(), "the fixture has no record of these kinds");
+}
+
+#[test]
+fn the_assignment_of_format_1_is_read_whole() {
+    let file = fs::read(unpack_fixture().path().join("state/agent/ledger/assignment.json")).unwrap();
+    let stored = &serde_json::from_slice::<Value>(&file).unwrap()["content"];
+    let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
+    assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new());
+}

@@ -1,0 +1,109 @@
+//! The gate before every route: finds out who calls, and refuses what the caller may not do.
+
+use super::JsonResult;
+use crate::{
+    Control,
+    access::{self, Actor, Verb},
+    tokens::{bearer, record::id, usage::Bearer},
+};
+use api::{Error, Result, path, view::Whoami};
+use axum::{
+    Extension, Json,
+    extract::{Request, State},
+    http::{HeaderValue, StatusCode, header},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use wire::{
+    identity::{Identity, Principal},
+    server::{ApiError, Breaker, Certificate},
+};
+
+/// Most host names from tokens in the manager's certificate: TLS clients refuse a very large one.
+const HOSTS_MAX: usize = 100;
+
+enum Refusal {
+    /// The caller is not known: 401.
+    Unknown(Error),
+    /// The caller is known and may not: 403.
+    Denied(Error),
+}
+
+/// The middleware.
+pub async fn authorise(State(control): State<Control>, mut request: Request, next: Next) -> Response {
+    match admit(&control, &mut request) {
+        Ok(()) => next.run(request).await,
+        Err(Refusal::Denied(error)) => ApiError(error).into_response(),
+        Err(Refusal::Unknown(error)) => {
+            (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer realm=\"roost\"")], Json(error)).into_response()
+        }
+    }
+}
+
+/// A token decides alone, also on root's socket. It is taken out of the request, which may go on to an agent.
+fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
+    let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
+    let cached = control.cache.current();
+    if let Some(header) = header {
+        let bearer = secret(&header).and_then(|secret| control.token_usage.authenticate(&cached, secret, &control.wake_planner));
+        return admit_bearer(bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
+    }
+    let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
+    let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
+    access::authorise_without_token(&cached.state, who, request.uri().path()).map_err(refusal)?;
+    if !access::is_join_path(request.uri().path()) {
+        request.extensions_mut().insert(Actor::ADMIN);
+    }
+    Ok(())
+}
+
+fn secret(header: &HeaderValue) -> Result<&str> {
+    // The service discovery of Prometheus 2.42 sends no scheme unless its configuration names one.
+    let parts = header.to_str().ok().map(str::trim).map(|text| text.split_once(' ').unwrap_or(("bearer", text)));
+    let secret = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
+    secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))
+}
+
+fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
+    let actor = Actor::from(&bearer.record.grant);
+    let (verb, job) = access::route(request.method().as_str(), request.uri().path());
+    actor.may_call(verb, job)?;
+    // A token that revokes itself still gets the answer.
+    let revokes = verb == Verb::Tokens && request.method() == "DELETE";
+    let extensions = request.extensions_mut();
+    if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
+        breaker.arm(&bearer.ended);
+    }
+    extensions.insert(Principal::Token(id(&bearer.hash)));
+    extensions.insert(actor);
+    extensions.insert(bearer);
+    Ok(())
+}
+
+/// `GET /v1/whoami`
+pub async fn whoami(
+    State(control): State<Control>,
+    Extension(actor): Extension<Actor>,
+    caller: Option<Extension<Bearer>>,
+) -> JsonResult<Whoami> {
+    let cluster = control.cache.current().state.cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+    Ok(Json(Whoami {
+        cluster: cluster.name.clone(),
+        role: actor.role,
+        token: caller.map(|caller| bearer::view(&caller.hash, &caller.record, control.token_usage.last_used(&caller.hash))),
+        authority: control.authority.certificate_pem().to_owned(),
+    }))
+}
+
+/// The manager's certificate: for its name, its present address, loopback, and the addresses that tokens were made for.
+pub fn certificate(control: &Control, identity: Identity) -> Result<Certificate> {
+    let (cached, name) = (control.cache.subscribe(), control.server.clone());
+    Certificate::for_hosts(identity, control.authority.as_ref().clone(), move || {
+        let cached = cached.borrow();
+        let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
+        let asked: std::collections::BTreeSet<&String> = asked.collect();
+        let address = cached.state.servers.get(&name).map(|server| server.address.to_string());
+        let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
+        asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).collect()
+    })
+}

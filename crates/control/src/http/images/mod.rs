@@ -1,0 +1,388 @@
+//! Images: content goes to an agent's store, the name goes into the cluster's.
+
+pub mod build;
+pub mod export;
+pub mod own_binary;
+pub mod prune;
+pub mod tag;
+
+use super::{
+    JsonResult,
+    write::{Decision, DryRun, change},
+};
+use crate::{Control, admit, agents::with_server_name, image_commit::Progress, proxy, state_cache::CachedState};
+use api::{
+    Error, Kind, Name, Reason, Result,
+    cluster::store_key,
+    image::{ImageProgress, ImageRecord, Pulled, normalise},
+    path,
+    view::{BootstrapRequest, ChangeSummary, PullRequest},
+};
+use axum::{
+    Json, Router,
+    body::Body as HttpBody,
+    extract::{DefaultBodyLimit, Path, Query, State},
+    http::Method,
+    response::Response,
+    routing::{get, post},
+};
+use futures_util::{TryStreamExt, future::join_all};
+use schemars::JsonSchema;
+use serde::{Deserialize, de::DeserializeOwned};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{OwnedRwLockReadGuard, mpsc},
+    time::timeout,
+};
+use tokio_util::io::StreamReader;
+use wire::{
+    client::{Client, Lines},
+    server::{ApiError, Body, receiver_stream},
+};
+
+/// Lines of progress on their way to a caller; more are left out, never the last.
+pub const PROGRESS_BUFFER: usize = 64;
+/// The copies of a base system are waited for so long.
+const COPY_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long [`pull_through_outage`] starts new attempts: about as long as a registry needs to restart.
+const OUTAGE_WAIT: Duration = Duration::from_secs(10);
+
+type StreamResult = Result<Response, ApiError>;
+
+pub fn routes() -> Router<Control> {
+    Router::new()
+        .route(path::IMAGES, get(list))
+        .route(&format!("{}:import", path::IMAGES), post(import).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:load", path::IMAGES), post(load).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:build", path::IMAGES), post(build::build).layer(DefaultBodyLimit::disable()))
+        .route(&format!("{}:pull", path::IMAGES), post(pull))
+        .route(&format!("{}:tags", path::IMAGES), post(tags))
+        .route(&format!("{}:bootstrap", path::IMAGES), post(bootstrap))
+        .route(&format!("{}:push", path::IMAGES), post(export::push))
+        .route(&format!("{}:prune", path::IMAGES), post(prune::prune))
+        .route(&format!("{}/{{name}}/export", path::IMAGES), get(export::export))
+        .route(&format!("{}/{{name}}/history", path::IMAGES), get(export::history))
+        .route(&format!("{}/{{name}}/tag", path::IMAGES), post(tag::tag))
+        .route(&format!("{}/{{name}}", path::IMAGES), get(show).delete(remove))
+}
+
+async fn list(State(control): State<Control>) -> Json<Vec<ImageRecord>> {
+    Json(control.cache.current().state.images.values().map(|record| record.as_ref().clone()).collect())
+}
+
+async fn show(State(control): State<Control>, Path(name): Path<String>) -> JsonResult<ImageRecord> {
+    let state = control.cache.current().state;
+    Ok(Json(admit::image::find(&state, &name)?.clone()))
+}
+
+/// Query of an import.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Import")]
+pub struct ImportQuery {
+    /// Name of the image; of images loaded from an archive, of one that has none there.
+    name: String,
+    /// To which server; the manager's own when absent.
+    #[serde(default)]
+    server: Option<Name>,
+}
+
+async fn import(State(control): State<Control>, Query(query): Query<ImportQuery>, body: HttpBody) -> Result<Response, ApiError> {
+    let name = normalise(&query.name)?;
+    let coming = block_pruning(&control).await;
+    let lines = forward_archive(&control, "import", &ImportQuery { name: name.clone(), ..query }, body).await?;
+    let arrival = IncomingImage { _prune_blocker: coming, name, lines, pulled: None };
+    Ok(stream_image_task(&control.clone(), |progress| async move { arrival.finish(&control, &progress).await }))
+}
+
+/// `POST /v1/images:load?name=`
+async fn load(State(control): State<Control>, Query(query): Query<ImportQuery>, body: HttpBody) -> Result<Response, ApiError> {
+    normalise(&query.name)?;
+    let coming = block_pruning(&control).await;
+    let mut from = forward_archive(&control, "load", &query, body).await?;
+    let own = control.clone();
+    Ok(stream_progress_task(&control, |progress| async move {
+        let _coming = coming;
+        while let Some(line) = from.next().await {
+            match line? {
+                ImageProgress::Loaded { images } => {
+                    for image in &images {
+                        store_record(&own, image.clone()).await?;
+                    }
+                    return Ok(ImageProgress::Loaded { images });
+                }
+                ImageProgress::Failed { error } => return Err(error),
+                line => drop(progress.try_send(line)),
+            }
+        }
+        Err(server_disconnected())
+    }))
+}
+
+/// Hands an archive on to a server's store.
+async fn forward_archive(
+    control: &Control,
+    verb: &str,
+    ImportQuery { name, server }: &ImportQuery,
+    body: HttpBody,
+) -> Result<Lines<ImageProgress>> {
+    let state = control.cache.current().state;
+    let server = proxy::choose_server(control, &state, server.as_ref())?.clone();
+    let agent = proxy::agent(control, &state, &server.name)?;
+    let reader = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
+    let path = format!("{}:{verb}?name={}", path::IMAGES, path::segment(name));
+    agent.upload(Method::POST, &path, reader).await.map_err(|error| with_server_name(&server.name, error))
+}
+
+async fn pull(State(control): State<Control>, Body(request): Body<PullRequest>) -> Result<Response, ApiError> {
+    let arrival = start_pull(&control, request).await?;
+    Ok(stream_image_task(&control.clone(), |progress| async move { arrival.finish(&control, &progress).await }))
+}
+
+/// Begins to pull an image.
+pub async fn start_pull(control: &Control, request: PullRequest) -> Result<IncomingImage> {
+    let name = normalise(&request.image)?;
+    let pulled = Some(Pulled { reference: name.clone(), insecure: request.insecure });
+    let coming = block_pruning(control).await;
+    let cached = control.cache.current();
+    let (request, state) = (with_registry_settings(&cached, request), cached.state);
+    let server = &proxy::choose_server(control, &state, request.server.as_ref())?.name;
+    let lines = start_on_agent(&proxy::agent(control, &state, server)?, server, "pull", &request).await?;
+    Ok(IncomingImage { _prune_blocker: coming, name, lines, pulled })
+}
+
+/// What is asked of a registry, and how that one is reached.
+pub fn with_registry_settings(cached: &CachedState, request: PullRequest) -> PullRequest {
+    let way = cached.registry.for_image(&request.image);
+    PullRequest { connection: way.connection(), mirrors: way.mirrors, insecure: way.insecure || request.insecure, ..request }
+}
+
+/// Whether a pull that failed with this error may succeed later without any change.
+pub fn is_temporary(error: &Error) -> bool {
+    error.reason == Some(Reason::Temporary) || matches!(error.kind, Kind::Unreachable | Kind::NotPlaced)
+}
+
+/// Pulls an image, and starts over for [`OUTAGE_WAIT`] while the failure is temporary. A plain pull fails at once when the registry
+/// refuses connections, which it does during a restart.
+pub async fn pull_through_outage(control: &Control, request: &PullRequest, progress: &Progress) -> Result<ImageRecord> {
+    let began = base::env::instant();
+    let mut backoff = base::backoff::Backoff::new(Duration::from_secs(1), OUTAGE_WAIT);
+    loop {
+        let error = match start_pull(control, request.clone()).await?.finish(control, progress).await {
+            Err(error) if error.reason == Some(Reason::Temporary) && began.elapsed() < OUTAGE_WAIT => error,
+            outcome => return outcome,
+        };
+        let pause = backoff.next_delay();
+        let message = format!("retrying in {} s: {}", pause.as_secs(), error.message);
+        drop(progress.try_send(ImageProgress::Waiting { message }));
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Tags that the registry in an image's name has of it.
+async fn tags(State(control): State<Control>, Body(request): Body<PullRequest>) -> StreamResult {
+    normalise(&request.image)?;
+    let cached = control.cache.current();
+    let (request, state) = (with_registry_settings(&cached, request), cached.state);
+    let server = proxy::choose_server(&control, &state, request.server.as_ref())?.name.clone();
+    let agent = proxy::agent(&control, &state, &server)?;
+    let tags = agent.send(Method::POST, &format!("{}:tags", path::IMAGES), &request).await;
+    super::upstream_response::<Vec<String>>(tags.map_err(|error| with_server_name(&server, error)))
+}
+
+async fn bootstrap(State(control): State<Control>, Body(request): Body<BootstrapRequest>) -> Result<Response, ApiError> {
+    let arrival = start_bootstrap(&control, request).await?;
+    Ok(stream_image_task(&control.clone(), |progress| async move {
+        let image = arrival.finish(&control, &progress).await?;
+        wait_for_copies(&control, &image, &progress).await;
+        Ok(image)
+    }))
+}
+
+/// Begins to make a base system.
+pub async fn start_bootstrap(control: &Control, request: BootstrapRequest) -> Result<IncomingImage> {
+    let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
+    let name = normalise(&name)?;
+    let coming = block_pruning(control).await;
+    let state = control.cache.current().state;
+    let server = &proxy::choose_server(control, &state, request.server.as_ref())?.name;
+    let lines = start_on_agent(&proxy::agent(control, &state, server)?, server, "bootstrap", &request).await?;
+    Ok(IncomingImage { _prune_blocker: coming, name, lines, pulled: None })
+}
+
+/// Waits until other servers have it as well: containers of a base system are soon everywhere, and would each wait for it. No error
+/// when it takes too long, for the image is there.
+async fn wait_for_copies(control: &Control, image: &ImageRecord, progress: &Progress) {
+    let copied =
+        |cached: &CachedState| plan::is_replicated(&cached.state, image) || !cached.state.images.contains_key(&image.name);
+    let mut listen = control.cache.subscribe();
+    if copied(&listen.borrow_and_update()) {
+        return;
+    }
+    drop(progress.try_send(ImageProgress::Working { message: "copying it to other servers".to_owned() }));
+    if timeout(COPY_TIMEOUT, listen.wait_for(copied)).await.is_err() {
+        tracing::info!(image = image.name, "copies take longer than is waited for them");
+    }
+}
+
+/// While it is held nothing is pruned: content may be here that no name leads to yet.
+pub type PruneBlocker = OwnedRwLockReadGuard<()>;
+
+pub async fn block_pruning(control: &Control) -> PruneBlocker {
+    Arc::clone(&control.prune_lock).read_owned().await
+}
+
+/// Asks the agent of a server for long work on images.
+async fn start_on_agent<B: serde::Serialize, T: DeserializeOwned>(
+    agent: &Client,
+    server: &Name,
+    verb: &str,
+    request: &B,
+) -> Result<Lines<T>> {
+    let body = crate::store_codec::encode(request)?;
+    let path = format!("{}:{verb}", path::IMAGES);
+    let headers = [("content-type", "application/json".to_owned())];
+    agent.lines(Method::POST, &path, Some(body), &headers).await.map_err(|error| with_server_name(server, error))
+}
+
+/// An image on its way to a server.
+pub struct IncomingImage {
+    _prune_blocker: PruneBlocker,
+    name: String,
+    lines: Lines<ImageProgress>,
+    pulled: Option<Pulled>,
+}
+
+impl IncomingImage {
+    /// Passes progress on; the content's arrival becomes a name in the cluster's store before anybody is told.
+    pub async fn finish(mut self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
+        while let Some(line) = self.lines.next().await {
+            match line? {
+                ImageProgress::Done { image } => {
+                    return store_record(control, ImageRecord { name: self.name, pulled: self.pulled, ..*image }).await;
+                }
+                ImageProgress::Failed { error } => return Err(error),
+                line => drop(progress.try_send(line)),
+            }
+        }
+        Err(server_disconnected())
+    }
+}
+
+fn server_disconnected() -> Error {
+    Error::new(Kind::Unreachable, "the server that fetched the image went away")
+}
+
+/// Does it as a task of its own, so that what was begun is finished though nobody listens any more. Its progress, and the end
+/// of it, are the answer.
+pub fn stream_image_task<F, Fut>(control: &Control, work: F) -> Response
+where
+    F: FnOnce(Progress) -> Fut,
+    Fut: Future<Output = Result<ImageRecord>> + Send + 'static,
+{
+    stream_progress_task(control, |progress| {
+        let working = work(progress);
+        async move { working.await.map(|image| ImageProgress::Done { image: Box::new(image) }) }
+    })
+}
+
+/// The same for work with an end of its own.
+fn stream_progress_task<F, Fut>(control: &Control, work: F) -> Response
+where
+    F: FnOnce(Progress) -> Fut,
+    Fut: Future<Output = Result<ImageProgress>> + Send + 'static,
+{
+    stream_task(control, |error| ImageProgress::Failed { error }, work)
+}
+
+/// The same for work of any kind.
+pub fn stream_task<T, F, Fut>(control: &Control, failed: fn(Error) -> T, work: F) -> Response
+where
+    T: serde::Serialize + Send + Sync + 'static,
+    F: FnOnce(mpsc::Sender<T>) -> Fut,
+    Fut: Future<Output = Result<T>> + Send + 'static,
+{
+    let (sender, receiver) = mpsc::channel(PROGRESS_BUFFER);
+    let working = work(sender.clone());
+    control.scope.job(async move {
+        let _ = sender.send(working.await.unwrap_or_else(failed)).await;
+    });
+    wire::server::ndjson(receiver_stream(receiver))
+}
+
+/// For work whose progress nobody is shown.
+pub fn no_progress() -> Progress {
+    mpsc::channel(1).0
+}
+
+/// Gives content a name.
+pub async fn store_record(control: &Control, image: ImageRecord) -> Result<ImageRecord> {
+    let written = change(control, false, |cached| {
+        let key = format!("{}{}", store_key::IMAGES, image.name);
+        Decision::with_summary(format!("image {}", image.name)).put(cached, key, &image)
+    });
+    written.await.map(|_| image.clone())
+}
+
+async fn remove(
+    State(control): State<Control>,
+    Path(name): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    let record = admit::image::find(&control.cache.current().state, &name)?.clone();
+    delete(&control, &record, query).await
+}
+
+/// Deletes an image by its record, unless somebody needs it.
+pub async fn delete(control: &Control, record: &ImageRecord, query: DryRun) -> JsonResult<ChangeSummary> {
+    let changed = change(control, query.dry_run, |cached| {
+        admit::image::find(&cached.state, &record.name)?;
+        if let Some(user) = admit::image::deletion_blocker(&cached.state, record) {
+            return Err(Error::conflict(format!("image {} is used by {user}", record.name)));
+        }
+        Ok(Decision::with_summary(format!("delete image {}", record.name))
+            .delete(cached, format!("{}{}", store_key::IMAGES, record.name)))
+    });
+    let changed = changed.await?;
+    if !query.dry_run {
+        for digest in record.index.iter().chain([&record.digest]) {
+            remove_unused_content(control, digest).await;
+        }
+    }
+    Ok(Json(changed))
+}
+
+/// Has every server remove content that no name leads to any more, in a moment when none is on its way: what comes may be the same, and has
+/// no name yet. Nobody waits for such a moment; if none comes soon, the content stays until the next time.
+pub async fn remove_unused_content(control: &Control, digest: &str) {
+    if let Ok(_alone) = Arc::clone(&control.prune_lock).try_write_owned() {
+        return remove_everywhere(control, digest).await;
+    }
+    let (own, digest) = (control.clone(), digest.to_owned());
+    control.scope.job(async move {
+        if let Ok(_alone) = prune::lock_for_pruning(&own).await {
+            remove_everywhere(&own, &digest).await;
+        }
+    });
+}
+
+/// One that does not answer keeps it until the next time.
+async fn remove_everywhere(control: &Control, digest: &str) {
+    let cached = control.cache.current();
+    if prune::needed_digests(&cached).contains(digest) {
+        return;
+    }
+    let (state, path) = (&cached.state, &format!("{}/{digest}", path::IMAGES));
+    // Manifests that are no images of a server stand in no report; they are on this one.
+    let holders = state
+        .reports
+        .iter()
+        .filter(|(server, report)| **server == control.server || report.images.iter().any(|held| held == digest));
+    let agent = |server| Some(proxy::agent(control, state, server).ok()?.with_timeout(prune::SWEEP_TIMEOUT));
+    let telling = holders.filter_map(|(server, _)| Some((server, agent(server)?)));
+    let telling = telling.map(|(server, agent)| async move {
+        if let Err(error) = agent.send::<(), ()>(Method::DELETE, path, &()).await {
+            tracing::warn!(%server, %error, "content not removed");
+        }
+    });
+    join_all(telling.collect::<Vec<_>>()).await;
+}

@@ -1,0 +1,85 @@
+//! The image of the manager's own program, which containers of ours are made from. It is made when the first one needs it.
+
+use super::{ImportQuery, IncomingImage, block_pruning, forward_archive};
+use crate::Control;
+use api::{Error, Result, resource::ROOST_IMAGE};
+use base::supervise::Scope;
+use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _};
+use tarball::write::{Archive, Meta};
+use tokio::sync::mpsc;
+
+/// Where Debian and Red Hat systems keep their trusted CAs.
+const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+
+/// Makes it, unless it was made after this program was installed. Containers that exist keep the image that they have.
+pub async fn ensure_image(control: &Control) -> Result<()> {
+    let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
+    if control.cache.current().state.images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
+        return Ok(());
+    }
+    let archive = Scope::blocking(archive).await.map_err(Error::failed)?;
+    let archive = archive.map_err(|error| Error::failed(format!("cannot read this program: {error}")))?;
+    let coming = block_pruning(control).await;
+    let lines =
+        forward_archive(control, "import", &ImportQuery { name: ROOST_IMAGE.to_owned(), server: None }, archive.into()).await?;
+    let (progress, _unheard) = mpsc::channel(super::PROGRESS_BUFFER);
+    IncomingImage { _prune_blocker: coming, name: ROOST_IMAGE.to_owned(), lines, pulled: None }
+        .finish(control, &progress)
+        .await
+        .map(drop)
+}
+
+/// The program as `/roost`, with the libraries it needs, if it was built with any.
+fn archive() -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut out = Archive::new(&mut bytes);
+    let mut add = |path: String, content: &[u8]| {
+        let meta = Meta { path: path.into_bytes(), mode: 0o755, ..Meta::default() };
+        out.write_file(&meta, content.len() as u64, content)
+    };
+    add("roost".to_owned(), &fs::read("/proc/self/exe")?)?;
+    for library in libraries(&fs::read_to_string("/proc/self/maps")?) {
+        let (content, name) = (fs::read(&library)?, library.rsplit('/').next().unwrap_or_default());
+        // The kernel looks for the loader in one of the two, and the loader for the others in the first.
+        for folder in ["lib", "lib64"] {
+            add(format!("{folder}/{name}"), &content)?;
+        }
+    }
+    // HTTPS checks of endpoints trust the CAs of the manager's machine.
+    if let Some(bundle) = CA_BUNDLES.iter().find_map(|path| fs::read(path).ok()) {
+        add(CA_BUNDLES[0].trim_start_matches('/').to_owned(), &bundle)?;
+    }
+    out.finish()?;
+    Ok(bytes)
+}
+
+/// Shared libraries among the files that a process has in its memory.
+fn libraries(maps: &str) -> BTreeSet<String> {
+    let files = maps.lines().filter_map(|line| line.split_ascii_whitespace().nth(5));
+    files.filter(|file| file.starts_with('/') && file.contains(".so")).map(str::to_owned).collect()
+}
+
+/// The cluster as a dry run sees it, if `assume`: with this image, which a real run would have made first.
+pub fn state_for_dry_run(state: &api::ClusterState, assume: bool) -> api::ClusterState {
+    let mut seen = state.clone();
+    if assume && !seen.images.contains_key(ROOST_IMAGE) {
+        let (name, (digest, size, config, created)) = (ROOST_IMAGE.to_owned(), Default::default());
+        let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None };
+        seen.images.insert(ROOST_IMAGE.to_owned(), image.into());
+    }
+    seen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_are_known_by_their_names() {
+        let maps = "00400000-0040b000 r-xp 00000000 fe:00 1 /usr/bin/roost\n\
+                    7f00-7f01 r--p 00000000 fe:00 2 /usr/lib/x86_64-linux-gnu/libc.so.6\n\
+                    7f01-7f02 r-xp 00001000 fe:00 2 /usr/lib/x86_64-linux-gnu/libc.so.6\n\
+                    7f03-7f04 rw-p 00000000 00:00 0 [heap]\n";
+        assert_eq!(libraries(maps), ["/usr/lib/x86_64-linux-gnu/libc.so.6".to_owned()].into());
+    }
+}

@@ -1,0 +1,440 @@
+//! The API's own description (OpenAPI 3.1): one table of operations. What they take and give is described by the Rust types
+//! themselves, so that a type without a description does not compile and none is described twice.
+
+pub(super) mod operation;
+mod schemas;
+#[cfg(test)]
+pub(super) mod tests;
+
+use super::{
+    agent::AddressQuery,
+    apps::DeleteAppQuery,
+    containers::{RenameContainerRequest, StopQuery},
+    discovery::FollowDiscoveryQuery,
+    events::EventsQuery,
+    images::{ImportQuery, build::BuildQuery, export::ExportQuery, prune::PruneQuery, tag::TagImageRequest},
+    keyring::RotateKeyringQuery,
+    metrics::TargetGroup,
+    network_attach::{NetworkAttachRequest, SetAddressRequest},
+    published_ports::PublishPortRequest,
+    registry::RegistryChange,
+    resources,
+    servers::{ServerSettingsRequest, SettingsQuery},
+    services::WithdrawQuery,
+    stats::StatsQuery,
+    streams::KillQuery,
+    versions::RollbackQuery,
+    volumes,
+    write::{DryRun, RemoveQuery},
+};
+use crate::tokens::Grant;
+use api::{
+    Name, Target,
+    assignment::Assignment,
+    cluster::{
+        app::{AppImageRequest, AppRecord, GetProgress, GetRequest},
+        event::Event,
+        keyring::{KeyringView, Passphrase},
+        server::ServerFacts,
+        transfer::{TransferAccepted, TransferRequest, TransferView},
+    },
+    image::{
+        HistoryEntry, ImageProgress, ImageRecord,
+        registry::RegistryView,
+        updates::{FollowRequest, ImageUse, OutdatedRequest},
+    },
+    network::{
+        connectivity::{PathCheckQuery, PathCheckView},
+        mesh::RotateRequest,
+        request_chain::{Chain, ChainQuery},
+    },
+    path,
+    report::Report,
+    resource::{
+        frontend::https::CertificateView,
+        webhook::{WebhookStatus, WebhookTest},
+    },
+    spec::OfferChange,
+    stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
+    view::{
+        BootstrapRequest, ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView,
+        Explanation, JobCreated, JobRequest, JobView, JoinRequest, JoinResponse, LimitsRequest, LoginRequest, PropagationStatus,
+        Pruned, PublishRequest, PullRequest, PushRequest, ScaleRequest, ServerView, ServiceView, SizeView, SnapshotRequest,
+        StatsView, Token, UpgradeRequest, Version,
+    },
+    volume::request::ContainerSchedule,
+};
+use axum::Json;
+use discovery::{Batch, Command, Outcome};
+use operation::{Operation, PathParameter, delete, get, patch, post, put};
+use serde_json::{Map, Value, json};
+
+/// Every operation: method, path, its name in generated clients, what it does; what it takes and answers.
+const OPERATIONS: &[Operation] = &[
+    get("/v1/version", "version", "Who answers").answers::<Version>(),
+    get("/v1/whoami", "whoami", "Show the caller's role and the CA certificate").answers::<api::view::Whoami>(),
+    get("/v1/openapi.json", "describe", "This description").answers::<Map<String, Value>>(),
+    get("/metrics", "metrics", "Prometheus metrics").answers_text(),
+    post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinResponse>(),
+    get("/v1/join/binary", "download_binary", "The manager's binary; needs credentials, or the header Roost-Join-Secret")
+        .answers_bytes(),
+    get("/v1/installer", "show_installer", "What a new server has to match").answers::<api::cluster::install::Installer>(),
+    get("/v1/tokens", "list_tokens", "List tokens").answers::<Vec<Token>>(),
+    post("/v1/tokens", "create_token", "Make a token").takes::<Grant>().answers::<Token>(),
+    delete("/v1/tokens/{id}", "revoke_token", "Revoke a token").query::<DryRun>().answers::<ChangeSummary>(),
+    get("/v1/servers", "list_servers", "List servers").watched::<Vec<ServerView>>(),
+    get("/v1/servers/{name}", "show_server", "Show a server").answers::<ServerView>(),
+    patch("/v1/servers/{name}", "set_server", "Set labels or subnet of a server")
+        .query::<SettingsQuery>()
+        .takes::<ServerSettingsRequest>()
+        .answers::<ChangeSummary>(),
+    delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<RemoveQuery>().answers::<ChangeSummary>(),
+    post("/v1/servers/{name}/drain", "drain_server", "Move its instances away").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/servers/{name}/undrain", "undrain_server", "Let it take instances again")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    get("/v1/containers", "list_containers", "List containers and instances").listed::<ContainerView>(),
+    post("/v1/containers", "create_container", "Make a container").takes::<ContainerRequest>().answers::<ChangeSummary>(),
+    get("/v1/containers/{target}", "show_container", "Show a container").watched::<ContainerView>(),
+    get("/v1/containers/{target}/detail", "inspect_container", "Show a container with all it was made of")
+        .answers::<ContainerDetail>(),
+    delete("/v1/containers/{target}", "remove_container", "Remove a container").query::<RemoveQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/start", "start_container", "Start it").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/stop", "stop_container", "Stop it").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/restart", "restart_container", "Restart it").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/freeze", "freeze_container", "Hold its processes still")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/unfreeze", "unfreeze_container", "Let them go on").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/rename", "rename_container", "Give it another name")
+        .query::<DryRun>()
+        .takes::<RenameContainerRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/publish", "publish_port", "Lead a port to it or to a job, or no longer")
+        .query::<DryRun>()
+        .takes::<PublishPortRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/offers", "offer", "Offer a service of it or of a job, check it, or no longer")
+        .query::<DryRun>()
+        .takes::<OfferChange>()
+        .answers::<ChangeSummary>(),
+    get("/v1/services", "list_services", "List services and checks").answers::<Vec<ServiceView>>(),
+    post("/v1/services", "publish_service", "Make a service or a check outside of containers known")
+        .takes::<PublishRequest>()
+        .answers::<ChangeSummary>(),
+    delete("/v1/services/{name}", "withdraw_service", "Withdraw what was published")
+        .query::<WithdrawQuery>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/networks", "join_network", "Join a network with it or a job while it runs, or leave one")
+        .query::<DryRun>()
+        .takes::<NetworkAttachRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/address", "set_address", "Give it a static address")
+        .query::<DryRun>()
+        .takes::<SetAddressRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/limits", "limit_container", "Change what it may use, without a restart")
+        .query::<DryRun>()
+        .takes::<LimitsRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/kill", "kill_container", "Send a signal").query::<KillQuery>().answers::<()>(),
+    post("/v1/containers/{target}/exec", "exec", "Run a command").takes::<ExecRequest>().upgrades(),
+    post("/v1/containers/{target}/attach", "attach", "Connect to its program").may_take::<AttachRequest>().upgrades(),
+    get("/v1/containers/{target}/logs", "logs", "Lines of output").query::<LogQuery>().lines::<LogLine>(),
+    get("/v1/containers/{target}/archive", "download", "A path inside, as tar").query::<ArchiveQuery>().answers_tar(),
+    put("/v1/containers/{target}/archive", "upload", "Unpack a tar inside").query::<ArchiveQuery>().takes_tar().answers::<()>(),
+    get("/v1/containers/{target}/size", "size", "What it has on disk, which is weighed now").answers::<SizeView>(),
+    get("/v1/containers/{target}/diff", "diff", "What it changed of its image's files")
+        .query::<ContainerQuery>()
+        .answers::<Vec<FileChange>>(),
+    post("/v1/containers/{target}/commit", "commit_container", "Make an image of it as it stands")
+        .takes::<CommitRequest>()
+        .answers::<ChangeSummary>()
+        .lines::<ImageProgress>(),
+    post("/v1/containers/{target}/clone", "clone_container", "Make a container of it as it stands")
+        .takes::<CloneRequest>()
+        .answers::<ChangeSummary>()
+        .lines::<ImageProgress>(),
+    get("/v1/containers/{target}/schedule", "show_schedule", "Show its snapshot schedule").answers::<ContainerSchedule>(),
+    put("/v1/containers/{target}/schedule", "set_schedule", "Set its snapshot schedule")
+        .query::<DryRun>()
+        .takes::<ContainerSchedule>()
+        .answers::<ChangeSummary>(),
+    get("/v1/containers/{target}/snapshots", "list_snapshots", "List its snapshots").answers::<Vec<ImageRecord>>(),
+    post("/v1/containers/{target}/snapshots", "take_snapshot", "Keep its files as they are")
+        .takes::<SnapshotRequest>()
+        .answers::<ChangeSummary>()
+        .lines::<ImageProgress>(),
+    delete("/v1/containers/{target}/snapshots/{name}", "delete_snapshot", "Delete a snapshot")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Put it back as it was")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/transfer", "transfer_container", "Begin to move or copy it to a server")
+        .takes::<TransferRequest>()
+        .answers::<TransferAccepted>(),
+    get("/v1/transfers", "list_transfers", "List moves and copies of containers").watched::<Vec<TransferView>>(),
+    get("/v1/transfers/{id}", "show_transfer", "Show a move or copy").watched::<TransferView>(),
+    delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<DryRun>().answers::<ChangeSummary>(),
+    get("/v1/stats", "stats", "Use of resources of every instance, now and lately")
+        .query::<StatsQuery>()
+        .answers::<Vec<StatsView>>(),
+    get("/v1/jobs", "list_jobs", "List jobs").listed::<JobView>(),
+    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<JobCreated>(),
+    get("/v1/jobs/{name}", "show_job", "Show a job").watched::<JobView>(),
+    delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").takes::<ScaleRequest>().answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")
+        .takes::<UpgradeRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance begin with empty volumes elsewhere")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/follow", "follow_image", "Let a job follow its image's tag, or no longer")
+        .query::<DryRun>()
+        .takes::<FollowRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")
+        .takes::<OutdatedRequest>()
+        .answers::<Vec<ImageUse>>(),
+    get("/v1/images", "list_images", "List images").answers::<Vec<ImageRecord>>(),
+    get("/v1/images/{name}", "show_image", "Show an image").answers::<ImageRecord>(),
+    delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/images/{name}/tag", "tag_image", "Give an image another name")
+        .query::<DryRun>()
+        .takes::<TagImageRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/images:import", "import_image", "Take in an archive").query::<ImportQuery>().takes_tar().lines::<ImageProgress>(),
+    post("/v1/images:load", "load_images", "Take in every image of an archive")
+        .query::<ImportQuery>()
+        .takes_tar()
+        .lines::<ImageProgress>(),
+    post("/v1/images:build", "build_image", "Build an image: build.json, then the context below context/")
+        .query::<BuildQuery>()
+        .takes_tar()
+        .lines::<ImageProgress>(),
+    post("/v1/images:pull", "pull_image", "Pull from a registry").takes::<PullRequest>().lines::<ImageProgress>(),
+    post("/v1/images:tags", "list_tags", "Tags that a registry has of an image").takes::<PullRequest>().answers::<Vec<String>>(),
+    post("/v1/images:bootstrap", "bootstrap_image", "Make a base system from packages")
+        .takes::<BootstrapRequest>()
+        .lines::<ImageProgress>(),
+    post("/v1/images:push", "push_image", "Push to a registry").takes::<PushRequest>().lines::<ImageProgress>(),
+    post("/v1/images:prune", "prune_images", "Remove content that nothing needs").query::<PruneQuery>().answers::<Pruned>(),
+    get("/v1/images/{name}/history", "image_history", "By which steps an image was made").answers::<Vec<HistoryEntry>>(),
+    get("/v1/images/{name}/export", "export_image", "An image as an archive").query::<ExportQuery>().answers_tar(),
+    get("/v1/apps", "list_apps", "List apps of the store that were got, without their secrets").answers::<Vec<AppRecord>>(),
+    get("/v1/apps/{name}", "show_app", "Show an app that was got, with its secrets").answers::<AppRecord>(),
+    post("/v1/images:app", "get_app_image", "Have the image of an app of the store: pulled, or made of packages")
+        .takes::<AppImageRequest>()
+        .lines::<GetProgress>(),
+    post("/v1/apps/{name}/get", "get_app", "Get an app of the store, with all that belongs to it")
+        .takes::<GetRequest>()
+        .lines::<GetProgress>(),
+    delete("/v1/apps/{name}/get", "give_up_app", "Give up an app that is being got; answers when nothing of it is left")
+        .answers::<()>(),
+    put("/v1/apps/{name}", "put_app", "Store an app's record; use get_app instead")
+        .query::<DryRun>()
+        .takes::<AppRecord>()
+        .answers::<ChangeSummary>()
+        .deprecated(),
+    delete("/v1/apps/{name}", "delete_app", "Forget an app, and remove its volumes")
+        .query::<DeleteAppQuery>()
+        .answers::<ChangeSummary>(),
+    get("/v1/registry", "show_registry", "Where the registry is, and what is set").answers::<RegistryView>(),
+    patch("/v1/registry", "set_registry", "Set what everybody may do at the registry, and how others are reached")
+        .query::<DryRun>()
+        .takes::<RegistryChange>()
+        .answers::<ChangeSummary>(),
+    post("/v1/registry/login", "try_login", "Ask a registry elsewhere whether it takes a login")
+        .takes::<LoginRequest>()
+        .answers::<()>(),
+    post("/v1/discovery", "change_discovery", "Register services, write keys, take locks: each is decided after those before it")
+        .takes::<Vec<Command>>()
+        .answers::<Vec<Outcome>>(),
+    get("/v1/discovery", "follow_discovery", "All that service discovery knows, then each change of it")
+        .query::<FollowDiscoveryQuery>()
+        .lines::<Batch>(),
+    get("/v1/events", "events", "What happened").query::<EventsQuery>().answers::<Vec<Event>>().lines::<Event>(),
+    get("/v1/why/{target}", "why", "Why something is as it is").answers::<Explanation>(),
+    get("/v1/networks:check", "check_network", "Find the broken hop between servers or containers")
+        .query::<PathCheckQuery>()
+        .answers::<Vec<PathCheckView>>(),
+    post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set at which age")
+        .query::<DryRun>()
+        .takes::<RotateRequest>()
+        .answers::<ChangeSummary>(),
+    get("/v1/keyring", "show_keyring", "State of the keys that secrets are encrypted with").answers::<KeyringView>(),
+    post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key")
+        .query::<RotateKeyringQuery>()
+        .answers::<ChangeSummary>(),
+    post("/v1/keyring/passphrase", "set_passphrase", "Set the recovery passphrase")
+        .query::<DryRun>()
+        .takes::<Passphrase>()
+        .answers::<ChangeSummary>(),
+    post("/v1/keyring/recover", "recover_keyring", "Recover lost keys with the passphrase")
+        .query::<DryRun>()
+        .takes::<Passphrase>()
+        .answers::<ChangeSummary>(),
+    get("/v1/configs/{name}/versions", "config_versions", "List the kept versions of a config")
+        .answers::<Vec<api::resource::Record>>(),
+    post("/v1/configs/{name}/rollback", "rollback_config", "Restore an earlier text")
+        .query::<RollbackQuery>()
+        .answers::<ChangeSummary>(),
+    get("/v1/secrets/{name}/versions", "secret_versions", "List the kept versions of a secret")
+        .answers::<Vec<api::resource::Record>>(),
+    post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
+        .query::<RollbackQuery>()
+        .answers::<ChangeSummary>(),
+    post("/v1/pools/{name}/promote", "promote_pool", "Make a metalogger the master")
+        .query::<DryRun>()
+        .takes::<api::resource::pool::Promotion>()
+        .answers::<ChangeSummary>(),
+    get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
+    post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
+    get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")
+        .answers::<Vec<TargetGroup>>(),
+    get("/v1/metrics/cluster", "cluster_metrics", "Prometheus metrics of the cluster").answers_text(),
+    get("/v1/metrics/servers/{name}", "server_metrics", "Prometheus metrics of a server's containers").answers_text(),
+    get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
+        .query::<ChainQuery>()
+        .answers::<Chain>(),
+    get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
+        .answers::<Vec<CertificateView>>(),
+    post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
+        .query::<super::managed_services::PasswordsQuery>()
+        .answers::<std::collections::BTreeMap<String, String>>(),
+    get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<PropagationStatus>(),
+    post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")
+        .query::<AddressQuery>()
+        .takes::<ServerFacts>()
+        .answers::<ChangeSummary>(),
+    get("/v1/agent/assignment", "agent_assignment", "What the asking server must be, whole, whenever it changes")
+        .lines::<Assignment>(),
+    get("/v1/agent/calls", "agent_calls", "Calls to a server that accepts no inbound connection").lines::<u64>(),
+    post("/v1/agent/calls/{call}", "agent_answer", "Answer a call: the connection then leads to the agent's port").upgrades(),
+    post("/v1/agent/relay/{name}", "agent_relay", "Connect to the agent of such a server").upgrades(),
+    get("/v1/agent/holders/{digest}", "agent_holders", "Servers that can give the asking one an image").answers::<Vec<Name>>(),
+    get("/v1/agent/key", "agent_key", "What the asking server opens secrets with").answers::<String>(),
+    post("/v1/agent/renew", "agent_renew", "The asking server's next certificate, for a signing request of its key")
+        .takes::<String>()
+        .answers::<String>(),
+    post("/v1/agent/report", "agent_report", "What the asking server is").takes::<Report>().answers::<()>(),
+];
+
+/// What the braces stand for in paths that begin so.
+const PATH_PARAMETERS: &[PathParameter] = &[
+    PathParameter::new::<String>("/v1/tokens/{id}", "The token's id, or its first characters."),
+    PathParameter::new::<Name>("/v1/servers/{name}", "The server."),
+    PathParameter::new::<Target>(
+        "/v1/containers/{target}",
+        "The container or instance. Its `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
+    PathParameter::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
+    PathParameter::new::<Name>("/v1/metrics/servers/{name}", "The server."),
+    PathParameter::new::<Name>("/v1/jobs/{name}", "The job."),
+    PathParameter::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
+    PathParameter::new::<String>("/v1/volumes/{volume}", "The volume."),
+    PathParameter::new::<String>("/v1/volumes/{volume}/snapshots/{name}", "The snapshot."),
+    PathParameter::new::<Name>("/v1/services/{name}", "The service or check."),
+    PathParameter::new::<String>(
+        "/v1/images/{name}",
+        "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
+    PathParameter::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
+    PathParameter::new::<Name>("/v1/agent/relay/{name}", "The server."),
+    PathParameter::new::<Name>("/v1/apps/{name}", "The app, by the name that it has or is to have."),
+    PathParameter::new::<Target>(
+        "/v1/why/{target}",
+        "The container, instance or job. Its `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<u32>("/v1/jobs/{name}/start-empty/{slot}", "Number of the instance, from 1"),
+];
+
+/// The old paths that [`super::deprecated`] rewrites before routing.
+const OLD_PATHS: &[Operation] = &[
+    post("/v1/images/bootstrap", "bootstrap_image_deprecated", "Use POST /v1/images:bootstrap")
+        .takes::<BootstrapRequest>()
+        .lines::<ImageProgress>()
+        .deprecated(),
+    post("/v1/images/build", "build_image_deprecated", "Use POST /v1/images:build")
+        .query::<BuildQuery>()
+        .takes_tar()
+        .lines::<ImageProgress>()
+        .deprecated(),
+    post("/v1/images/import", "import_image_deprecated", "Use POST /v1/images:import")
+        .query::<ImportQuery>()
+        .takes_tar()
+        .lines::<ImageProgress>()
+        .deprecated(),
+    post("/v1/images/prune", "prune_images_deprecated", "Use POST /v1/images:prune")
+        .query::<PruneQuery>()
+        .answers::<Pruned>()
+        .deprecated(),
+    post("/v1/images/pull", "pull_image_deprecated", "Use POST /v1/images:pull")
+        .takes::<PullRequest>()
+        .lines::<ImageProgress>()
+        .deprecated(),
+    post("/v1/images/push", "push_image_deprecated", "Use POST /v1/images:push")
+        .takes::<PushRequest>()
+        .lines::<ImageProgress>()
+        .deprecated(),
+];
+
+/// Every operation, those included that all nouns have.
+fn operations() -> impl Iterator<Item = &'static Operation> {
+    OPERATIONS.iter().chain(volumes::OPERATIONS).chain(resources::OPERATIONS).chain(super::backups::OPERATIONS)
+}
+
+/// The name of the operation that a request asks for.
+pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
+    let fits = |pattern: &str| {
+        let mut parts = path.split('/');
+        pattern.split('/').all(|own| parts.next().is_some_and(|part| own == part || own.starts_with('{')))
+            && parts.next().is_none()
+    };
+    // Nearly every operation is ruled out by its first letters.
+    let mut near = operations().filter(|one| one.path.get(..7) == path.get(..7) && one.method.eq_ignore_ascii_case(method));
+    near.find(|one| fits(one.path)).map(|one| one.id)
+}
+
+fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
+    PATH_PARAMETERS.iter().chain(resources::PATH_PARAMETERS)
+}
+
+/// `GET /v1/openapi.json`.
+pub async fn document() -> Json<Value> {
+    Json(describe())
+}
+
+fn describe() -> Value {
+    let mut generator = schemas::generator();
+    let error = generator.subschema_for::<api::Error>();
+    let mut paths = Map::new();
+    for operation in operations().chain(OLD_PATHS) {
+        let places = path_parameters().filter(|place| place.is_in(operation.path));
+        let places = places.map(|place| place.describe(&mut generator)).collect();
+        let entry = paths.entry(operation.path.to_owned()).or_insert_with(|| json!({}));
+        entry[operation.method] = operation.describe(&mut generator, places, &error);
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {"title": "Roost", "version": env!("CARGO_PKG_VERSION"), "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"}},
+        "servers": [{"url": format!("https://localhost:{}", path::MANAGER_PORT), "description": "A manager."}],
+        "security": [{"token": []}, {"certificate": []}],
+        "paths": paths,
+        "components": {
+            "schemas": schemas::components(&mut generator),
+            "securitySchemes": {"token": {
+                "type": "http",
+                "scheme": "bearer",
+                "description": "An API token. Its role must permit the operation's `x-roost-verb`.",
+            }, "certificate": {
+                "type": "mutualTLS",
+                "description": format!("A certificate of the cluster's authority. Root needs none at the socket {}.", path::SOCKET),
+            }},
+        },
+    })
+}

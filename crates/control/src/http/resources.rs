@@ -1,0 +1,287 @@
+//! Nouns: what all of the list in [`api::noun`] have in common. They are listed, shown, put and deleted here, whatever they are.
+
+use super::{
+    JsonResult,
+    images::own_binary,
+    list::{ListQuery, list_response},
+    openapi::operation::{Operation, PathParameter, delete, get, put},
+    shared_storage,
+    watch::{WatchQuery, watch},
+    write::{Decision, change, state_with_liveness, wait_until_name_free},
+};
+use crate::{
+    Control,
+    admit::{self, references::no_resource},
+    keyring, managed_services,
+    resource_records::{
+        admit_record, next_version,
+        promotion::{self, Promotion},
+        with_digests,
+    },
+    state_cache::CachedState,
+};
+use api::{
+    ClusterState, Error, Name,
+    cluster::{event::ObjectKind, store_key},
+    path,
+    resource::{Kind, ROOST_IMAGE, Record, RecordView, Spec},
+    spec::validate,
+    view::ChangeSummary,
+};
+use axum::{
+    Json, Router,
+    extract::{Path, Query, State},
+    response::{IntoResponse, Response},
+    routing,
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use std::sync::Arc;
+use wire::server::{ApiError, Body};
+
+macro_rules! describe {
+    ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
+        /// Rows of the API's description.
+        pub const OPERATIONS: &[Operation] = &[$(
+            get(concat!("/v1/", $many), concat!("list_", $many), concat!("List ", $many)).listed::<RecordView>(),
+            get(concat!("/v1/", $many, "/{name}"), concat!("show_", stringify!($word)), concat!("Show a ", stringify!($word))).watched::<RecordView>(),
+            put(concat!("/v1/", $many, "/{name}"), concat!("put_", stringify!($word)), concat!("Make or change a ", stringify!($word), ": ", $about))
+                .query::<PutResourceQuery>().takes::<api::resource::$noun>().answers::<ChangeSummary>(),
+            delete(concat!("/v1/", $many, "/{name}"), concat!("delete_", stringify!($word)), concat!("Delete a ", stringify!($word)))
+                .query::<DeleteResourceQuery>().answers::<ChangeSummary>(),
+        )*];
+
+        /// What the braces in their paths stand for.
+        pub const PATH_PARAMETERS: &[PathParameter] = &[$(PathParameter::new::<Name>(concat!("/v1/", $many, "/{name}"), concat!("The ", stringify!($word), ".")),)*];
+    };
+}
+api::resources!(describe);
+
+/// How a noun is put.
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[schemars(rename = "Putting")]
+pub struct PutResourceQuery {
+    /// Only in the place of this version: 0 is for a new one. Default: whatever is there.
+    #[serde(default)]
+    generation: Option<u64>,
+    /// Of a database: promote the replica even if it lacks transactions of the stopped primary. They are lost.
+    #[serde(default)]
+    force: bool,
+    /// Of a load balancer or web server: accept new backends whose job, container or service does not exist yet.
+    #[serde(default)]
+    allow_missing: bool,
+    /// Only say what would be done.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// How a noun is deleted.
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[schemars(rename = "Deleting")]
+pub struct DeleteResourceQuery {
+    /// Of a share or pool: also forget its volumes.
+    #[serde(default)]
+    force: bool,
+    /// Only say what would be done.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// A noun that is meant.
+struct ResourceId {
+    kind: Kind,
+    name: Name,
+}
+
+/// The routes of every kind.
+pub fn routes() -> Router<Control> {
+    Kind::ALL.iter().fold(Router::new(), |router, kind| {
+        let (kind, all) = (*kind, path::resources(*kind));
+        let which = move |Path(name)| ResourceId { kind, name };
+        let one = routing::get(move |control, name, query| show(control, which(name), query))
+            .put(move |control, name, query, body| replace(control, which(name), query, body))
+            .delete(move |control, name, query| remove(control, which(name), query));
+        router.route(&all, routing::get(move |control, query| list(kind, control, query))).route(&format!("{all}/{{name}}"), one)
+    })
+}
+
+fn view(state: &ClusterState, record: &Record) -> RecordView {
+    let (kind, name) = (record.spec.kind(), &record.name);
+    let used_by = plan::resource_users(state, kind, name);
+    let given = used_by.iter().filter(|_| matches!(kind, Kind::Config | Kind::Secret));
+    RecordView {
+        record: record.redacted(),
+        undelivered: given.flat_map(|user| crate::view::undelivered(state, user)).collect(),
+        used_by,
+        runs: crate::view::record_containers(state, record),
+        health: plan::storage::shared::health(state, record),
+    }
+}
+
+async fn list(kind: Kind, State(control): State<Control>, Query(query): Query<ListQuery>) -> Response {
+    let all = move |cached: &CachedState| {
+        let inborn = plan::builtin(&cached.state, kind).map(Arc::new);
+        let made = cached.state.records.of_kind(kind).cloned();
+        inborn.into_iter().chain(made).map(|record| (record.name.to_string(), record)).collect()
+    };
+    list_response(&control, query, all, |cached, record| Some(view(&cached.state, record)))
+}
+
+async fn show(
+    State(control): State<Control>,
+    ResourceId { kind, name }: ResourceId,
+    Query(query): Query<WatchQuery>,
+) -> Result<Response, ApiError> {
+    let state = control.cache.current().state;
+    let found = find(&state, kind, &name)?;
+    let now = view(&state, &found);
+    if !query.watch {
+        return Ok(Json(now).into_response());
+    }
+    Ok(watch(&control, move |cached| cached.state.records.get(kind, &name).map(|record| view(&cached.state, record))))
+}
+
+/// The record of this kind and name.
+pub fn find(state: &ClusterState, kind: Kind, name: &Name) -> api::Result<Arc<Record>> {
+    let inborn = || plan::builtin(state, kind).filter(|record| record.name == *name).map(Arc::new);
+    state.records.get(kind, name).cloned().or_else(inborn).ok_or_else(|| no_resource(state, kind, name))
+}
+
+/// The spec in the body of a request, normalised and validated.
+fn parse(ResourceId { kind, name }: &ResourceId, body: serde_json::Value, stored: Option<&Record>) -> api::Result<Spec> {
+    let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": body}));
+    let spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", kind.as_str())))?;
+    let spec = admit::https::normalise(spec, name, stored)?;
+    validate::check(spec.validate())?;
+    Ok(spec)
+}
+
+async fn replace(
+    State(control): State<Control>,
+    which: ResourceId,
+    Query(query): Query<PutResourceQuery>,
+    Body(spec): Body<serde_json::Value>,
+) -> JsonResult<ChangeSummary> {
+    let ResourceId { kind, ref name } = which;
+    let word = kind.as_str();
+    let stored = control.cache.current().state.records.get(kind, name).cloned();
+    let spec = parse(&which, spec, stored.as_deref())?;
+    if Kind::SHARED.contains(&kind) {
+        let next = |now: &ClusterState| {
+            next_version(now.records.get(kind, name).map(AsRef::as_ref), name, spec.clone(), query.generation)
+        };
+        let changed = shared_storage::put(&control, query.dry_run, next).await?;
+        record_event(&control, &which, &changed, "made or changed");
+        return Ok(Json(changed));
+    }
+    let spec = keyring::encrypt_secrets(&control, spec)?;
+    let of_ours = spec.clone().images().iter().any(|image| image.name == ROOST_IMAGE);
+    if of_ours && !query.dry_run {
+        own_binary::ensure_image(&control).await?;
+    }
+    let admitted = |state: &ClusterState| {
+        let state = &own_binary::state_for_dry_run(state, of_ours && query.dry_run);
+        let before = state.records.get(kind, name).map(AsRef::as_ref);
+        admit_record(&control, state, next_version(before, name, with_digests(state, spec.clone(), before)?, query.generation)?)
+    };
+    let promotion = Box::pin(run_remote_checks(&control, &which, query, &admitted)).await?;
+    let restart = Box::pin(crate::database::check(&control, kind, &admitted)).await?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let state = &cached.state;
+        if let Spec::Network(network) = &spec
+            && name.as_str() == api::resource::network::DEFAULT
+            && query.generation != Some(0)
+        {
+            let cluster = plan::set_default_network(state, network)?;
+            return Decision::with_summary(format!("change {word} {name}")).put(cached, store_key::CLUSTER.to_owned(), &cluster);
+        }
+        let fresh = restart.applied_to(admitted(state)?);
+        if Kind::MANAGED.contains(&kind) && state.records.get(kind, name).is_some_and(|before| before.spec == fresh.spec) {
+            return Ok(Decision::unchanged(format!("{word} {name} needs no change")));
+        }
+        promotion::require_checked(state, &fresh, promotion.as_ref())?;
+        let verb = if fresh.generation == 1 { "make" } else { "change" };
+        rename_containers(Decision::with_summary(format!("{verb} {word} {name}")), cached, &fresh)?.put(
+            cached,
+            store_key::for_resource(kind, name),
+            &fresh,
+        )
+    });
+    let mut changed = changed.await?;
+    changed.summary.extend(promotion.and_then(|promotion| promotion.warning()));
+    changed.summary.extend(admit::secret_values::warnings(&spec, stored.as_deref(), &control.secrets));
+    record_event(&control, &which, &changed, "made or changed");
+    Ok(Json(changed))
+}
+
+/// Moves the plans of the containers that a change of servers renames, so that they keep running.
+fn rename_containers(mut decision: Decision, cached: &CachedState, record: &Record) -> api::Result<Decision> {
+    for (from, to) in plan::renames(&cached.state, record)? {
+        decision = decision.delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, &from));
+        if let Some(plan) = cached.state.container_plans.get(&from) {
+            decision = decision.put(cached, store_key::for_name(store_key::CONTAINER_PLANS, &to), plan.as_ref())?;
+        }
+    }
+    Ok(decision)
+}
+
+/// Runs the checks that must ask servers before a record is stored. Returns the promotion of a replica that passed them or is forced.
+async fn run_remote_checks(
+    control: &Control,
+    ResourceId { kind, name }: &ResourceId,
+    query: PutResourceQuery,
+    admitted: &(impl Fn(&ClusterState) -> api::Result<Record> + Sync),
+) -> api::Result<Option<Promotion>> {
+    if *kind == Kind::Backup {
+        let state = state_with_liveness(control).await;
+        Box::pin(crate::backup::check_and_init(control, &state, &admitted(&state)?, query.dry_run)).await?;
+    }
+    if !Kind::MANAGED.contains(kind) {
+        return Ok(None);
+    }
+    wait_until_name_free(control, name).await;
+    let state = state_with_liveness(control).await;
+    let record = admitted(&state)?;
+    // `revise` skips this check, because an app's site and its container are stored in one commit.
+    if !query.allow_missing {
+        admit::backends::check(&state, &control.discovery.feed().current(), name, &record.spec)?;
+    }
+    managed_services::check_with_servers(control, &state, &record).await?;
+    let promotion = Promotion::detect(&state, &record);
+    if let Some(promotion) = promotion.as_ref().filter(|_| !query.force) {
+        promotion.check(control, name).await?;
+    }
+    Ok(promotion)
+}
+
+async fn remove(
+    State(control): State<Control>,
+    which: ResourceId,
+    Query(query): Query<DeleteResourceQuery>,
+) -> JsonResult<ChangeSummary> {
+    let ResourceId { kind, ref name } = which;
+    let word = kind.as_str();
+    let changed = change(&control, query.dry_run, |cached| {
+        find(&cached.state, kind, name)?;
+        if cached.state.records.get(kind, name).is_none() {
+            return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
+        }
+        if let Some(user) = plan::resource_users(&cached.state, kind, name).first() {
+            return Err(
+                Error::conflict(format!("{word} {name} is used by {user}")).hint(format!("see: {}", kind.command("show", name)))
+            );
+        }
+        Ok(Decision::with_summary(format!("delete {word} {name}"))
+            .delete(cached, store_key::for_resource(kind, name))
+            .and(shared_storage::delete_volume_records(cached, kind, name, query.force)?))
+    });
+    let changed = changed.await?;
+    record_event(&control, &which, &changed, "deleted");
+    Ok(Json(changed))
+}
+
+fn record_event(control: &Control, ResourceId { kind, name }: &ResourceId, changed: &ChangeSummary, what: &str) {
+    if changed.revision > 0 {
+        control.events.record(ObjectKind::Other(*kind), name.as_str(), what);
+    }
+}

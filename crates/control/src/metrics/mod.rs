@@ -1,0 +1,173 @@
+//! Prometheus metrics of the cluster, computed from the world when asked for. Every state has a series, also at 0, so that alerts can compare.
+
+mod manager;
+mod shared_storage;
+
+pub use manager::Meters;
+
+use crate::{Control, backup, keyring, view};
+use api::{
+    ClusterState,
+    cluster::server::Liveness,
+    plan::RolloutState,
+    resource::{frontend::https::CertificateView, webhook::WebhookStatus},
+    view::{ContainerView, InstanceState, JobView, ServerView},
+};
+use wire::metrics::{Page, seconds};
+
+/// All of them.
+pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
+    let (state, mut all) = (&control.cache.current().state, Page::default());
+    let page = &mut all;
+    cluster(page, control, state);
+    control.meters.write_metrics(page);
+    for spec in state.servers.values() {
+        let view = view::server(state, spec);
+        server(page, control, &view);
+        resources(page, &view, state.reports.contains_key(&spec.name));
+    }
+    state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
+    containers(page, state);
+    shared_storage::write_metrics(page, state);
+    certificates.iter().for_each(|view| certificate(page, view));
+    backup::views(control).iter().for_each(|view| backup::metrics::write_metrics(page, view));
+    control.webhooks.status(state).iter().for_each(|status| webhook(page, status));
+    all
+}
+
+fn cluster(page: &mut Page, control: &Control, state: &ClusterState) {
+    page.with_labels(&[("version", env!("CARGO_PKG_VERSION"))]).gauge(
+        "roost_build_info",
+        "Always 1; has the manager's version",
+        1,
+    );
+    let (mut own, ring) = (page.with_labels(&[]), &state.keyring);
+    own.gauge("roost_store_revision", "Revision of the cluster's store", state.revision as f64);
+    own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(control));
+    own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());
+    own.gauge("roost_keyring_recoverable", "1 when a recovery passphrase is set", ring.recovery.is_some());
+    own.gauge("roost_keyring_created_timestamp_seconds", "When the key of secrets was made", seconds(ring.created));
+    if let Some(at) = wire::certificates::site::expiry(control.authority.certificate_pem()) {
+        own.gauge("roost_authority_expiry_timestamp_seconds", "When the cluster's CA expires", seconds(at));
+    }
+}
+
+fn server(page: &mut Page, control: &Control, view: &ServerView) {
+    let name = ("name", view.spec.name.as_str());
+    page.with_labels(&[name, ("version", &view.spec.facts.version)]).gauge(
+        "roost_server_info",
+        "Always 1; has the agent's version",
+        1,
+    );
+    let mut own = page.with_labels(&[name]);
+    own.gauge("roost_server_up", "1 when heartbeats of the server arrive", view.liveness == Liveness::Alive);
+    own.gauge("roost_server_draining", "1 when the server is drained", view.spec.draining);
+    own.gauge("roost_server_problems", "Problems that the server reports", view.problems.len() as f64);
+    own.gauge("roost_server_instances", "Instances placed on the server", view.instances);
+    let (sign, report) = control.heartbeats.silence(&view.spec.name);
+    if let Some(age) = sign {
+        own.gauge("roost_server_silence_seconds", "Time since the server's last sign of life", age.duration().as_secs_f64());
+    }
+    if let Some(age) = report {
+        own.gauge("roost_server_report_age_seconds", "Time since the server's last report", age.duration().as_secs_f64());
+    }
+}
+
+fn resources(page: &mut Page, view: &ServerView, has_reported: bool) {
+    let (mut own, cores) = (page.with_labels(&[("name", view.spec.name.as_str())]), |milli: u32| f64::from(milli) / 1e3);
+    own.gauge("roost_server_memory_bytes", "Memory of the server", view.spec.facts.memory.0 as f64);
+    own.gauge("roost_server_memory_reserved_bytes", "Memory reserved by instances", view.reserved_memory.0 as f64);
+    own.gauge("roost_server_cpu_cores", "Cores of the server", cores(view.spec.facts.cpu.0));
+    own.gauge("roost_server_cpu_reserved_cores", "Cores reserved by instances", cores(view.reserved_cpu));
+    if has_reported {
+        own.gauge("roost_server_memory_used_bytes", "Memory in use on the server", view.usage.memory.0 as f64);
+        own.gauge("roost_server_cpu_used_cores", "Cores in use on the server", cores(view.usage.cpu_milli));
+        own.gauge("roost_server_disk_free_bytes", "Free space below the state directory", view.usage.disk_free.0 as f64);
+    }
+}
+
+const ROLLOUTS: [(RolloutState, &str); 4] = [
+    (RolloutState::Running, "running"),
+    (RolloutState::Done, "done"),
+    (RolloutState::RollingBack, "rolling-back"),
+    (RolloutState::RolledBack, "rolled-back"),
+];
+
+fn job(page: &mut Page, job: &JobView) {
+    let name = ("name", job.spec.name.as_str());
+    let mut own = page.with_labels(&[name]);
+    own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.spec.count);
+    own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
+    own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
+    for state in InstanceState::ALL {
+        let count = count(&job.instances, job.waiting.len(), state);
+        page.with_labels(&[name, ("state", state.as_str())]).gauge("roost_job_instances", "Instances of the job by state", count);
+    }
+    for (state, word) in ROLLOUTS {
+        let is_now = job.rollout.as_ref().is_some_and(|rollout| rollout.state == state);
+        page.with_labels(&[name, ("state", word)]).gauge(
+            "roost_job_rollout",
+            "1 for the state of the job's last upgrade",
+            is_now,
+        );
+    }
+}
+
+/// Slots of jobs that have no server are in no list of instances, and count as waiting.
+fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
+    (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
+}
+
+fn containers(page: &mut Page, cluster: &ClusterState) {
+    let (all, unplaced) = (view::containers(cluster), cluster.job_plans.values().map(|plan| plan.waiting.len()).sum());
+    for state in InstanceState::ALL {
+        page.with_labels(&[("state", state.as_str())]).gauge(
+            "roost_containers",
+            "Containers and instances by state",
+            count(&all, unplaced, state),
+        );
+    }
+    // Here and not on the agent: a container that keeps crashing hardly ever runs when it is scraped.
+    for (id, one) in all.iter().filter(|one| one.phase.is_some()).filter_map(|one| Some((one.id?.to_string(), one))) {
+        page.with_labels(&[("id", &id), ("name", &one.name)]).counter(
+            "roost_container_restarts_total",
+            "Starts after the first",
+            one.restarts,
+        );
+    }
+    let mut own = page.with_labels(&[]);
+    own.counter(
+        "roost_placements_total",
+        "Instances placed since the cluster was made",
+        cluster.next_instance.saturating_sub(1) as f64,
+    );
+    own.gauge(
+        "roost_placements_waiting",
+        "Containers and instances that have no server",
+        count(&all, unplaced, InstanceState::Waiting),
+    );
+}
+
+fn certificate(page: &mut Page, view: &CertificateView) {
+    let mut own = page.with_labels(&[("name", view.served_by.as_str()), ("host", &view.host)]);
+    own.gauge("roost_certificate_order_failing", "1 when the last ACME order failed", view.error.is_some());
+    if let Some(at) = view.expires {
+        own.gauge(
+            "roost_certificate_expiry_timestamp_seconds",
+            "When the certificate of a site or load balancer expires",
+            seconds(at),
+        );
+    }
+}
+
+fn webhook(page: &mut Page, WebhookStatus { name, deliveries: seen }: &WebhookStatus) {
+    let mut own = page.with_labels(&[("name", name.as_str())]);
+    own.gauge(
+        "roost_webhook_failing",
+        "1 when the last attempt failed, or it is disabled",
+        seen.error.is_some() || seen.disabled,
+    );
+    own.counter("roost_webhook_delivered_total", "Events that the receiver accepted", seen.delivered as f64);
+    own.counter("roost_webhook_failures_total", "Attempts that failed", seen.failed as f64);
+    own.counter("roost_webhook_dropped_total", "Events that were given up", seen.dropped as f64);
+}

@@ -1,0 +1,147 @@
+//! When a change has arrived everywhere: every living server has names and routes that were cut from a world with it.
+
+use crate::{Control, state_cache::CachedState};
+use api::{ClusterState, Name, cluster::server::Liveness};
+use imbl::OrdMap;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::sync::watch;
+
+/// A server that has not followed by then is slow, or about to be lost: nobody waits longer for it.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The assignment a server's session has cut last, or found to be still right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SentRevision {
+    /// Sequence of the world it was cut from.
+    pub sequence: u64,
+    /// Its number.
+    pub generation: u64,
+}
+
+/// The latest cut of each server.
+#[derive(Default)]
+pub struct SentRevisions(watch::Sender<OrdMap<Name, SentRevision>>);
+
+impl SentRevisions {
+    /// A session has looked at a world.
+    pub fn record(&self, server: &Name, sent: SentRevision) {
+        self.0.send_modify(|cuts| {
+            cuts.insert(server.clone(), sent);
+        });
+    }
+}
+
+/// Waits until every living server has what follows from the world as it is now; those that have not in time.
+pub async fn wait_until_applied(control: &Control) -> Vec<Name> {
+    let (mut worlds, mut sent) = (control.cache.subscribe(), control.sent_revisions.0.subscribe());
+    let mut waiting = PendingServers::new(&worlds.borrow_and_update());
+    let all = async {
+        loop {
+            waiting.update(&sent.borrow_and_update(), &worlds.borrow_and_update().state);
+            if waiting.servers.is_empty() {
+                return;
+            }
+            let changed = tokio::select! {
+                changed = worlds.changed() => changed,
+                changed = sent.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, all).await;
+    let behind: Vec<Name> = waiting.servers.into_keys().collect();
+    if !behind.is_empty() {
+        tracing::warn!(?behind, "servers have not followed a change in time");
+    }
+    behind
+}
+
+/// Servers that are waited for.
+struct PendingServers {
+    since: u64,
+    /// Which generation has what is waited for, once that is known.
+    servers: BTreeMap<Name, Option<u64>>,
+}
+
+impl PendingServers {
+    fn new(cached: &CachedState) -> Self {
+        let state = &cached.state;
+        let alive = state.servers.keys().filter(|name| state.liveness(name) == Liveness::Alive);
+        Self { since: cached.sequence, servers: alive.map(|name| (name.clone(), None)).collect() }
+    }
+
+    /// Forgets those that have it, and those that are not there any more.
+    fn update(&mut self, sent: &OrdMap<Name, SentRevision>, state: &ClusterState) {
+        let since = self.since;
+        self.servers.retain(|name, needed| {
+            let late_enough = sent.get(name).filter(|cut| cut.sequence >= since).map(|cut| cut.generation);
+            *needed = needed.or(late_enough);
+            let has = state.reports.get(name).map_or(0, |report| report.applied);
+            state.liveness(name) == Liveness::Alive && needed.is_none_or(|needed| has < needed)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::report::{Report, ServerUsage};
+    use std::sync::Arc;
+
+    fn name(text: &str) -> Name {
+        Name::parse("server", text).unwrap()
+    }
+
+    fn state_with_applied(applied: u64) -> ClusterState {
+        let mut state = ClusterState::default();
+        state.liveness.insert(name("s1"), Liveness::Alive);
+        let (instances, images, problems) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let report = Report {
+            shared: Default::default(),
+            server: name("s1"),
+            generation: applied,
+            applied,
+            instances,
+            images,
+            usage: ServerUsage::default(),
+            problems,
+            ports: Vec::new(),
+            keys: Default::default(),
+        };
+        state.reports.insert(name("s1"), Arc::new(report));
+        state
+    }
+
+    fn waiting() -> PendingServers {
+        PendingServers { since: 10, servers: BTreeMap::from([(name("s1"), None)]) }
+    }
+
+    fn sent(sequence: u64, generation: u64) -> OrdMap<Name, SentRevision> {
+        OrdMap::unit(name("s1"), SentRevision { sequence, generation })
+    }
+
+    #[test]
+    fn a_server_is_pending_until_it_applies_a_recent_enough_assignment() {
+        let mut all = waiting();
+        all.update(&OrdMap::new(), &state_with_applied(9));
+        all.update(&sent(9, 4), &state_with_applied(9));
+        assert_eq!(all.servers[&name("s1")], None);
+        all.update(&sent(10, 5), &state_with_applied(4));
+        // A later cut does not move the goal.
+        all.update(&sent(12, 7), &state_with_applied(4));
+        assert_eq!(all.servers[&name("s1")], Some(5));
+        all.update(&sent(12, 7), &state_with_applied(5));
+        assert!(all.servers.is_empty());
+    }
+
+    #[test]
+    fn a_lost_server_is_not_waited_for() {
+        let mut all = waiting();
+        let mut state = state_with_applied(0);
+        state.liveness.insert(name("s1"), Liveness::Lost);
+        all.update(&OrdMap::new(), &state);
+        assert!(all.servers.is_empty());
+    }
+}

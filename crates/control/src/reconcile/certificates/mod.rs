@@ -1,0 +1,191 @@
+//! Orders and renews the certificates that sites and load balancers ask a CA for, one at a time.
+
+mod schedule;
+
+use crate::{
+    Control,
+    admit::secret_values::decrypt_secret,
+    clock,
+    http::write::{Decision, change, wait_for_reports},
+    keyring,
+    propagation::wait_until_applied,
+    state_cache::{CachedState, decode},
+};
+use api::{
+    ClusterState, Error, Kind, Result, Timestamp,
+    cluster::{event::ObjectKind, store_key},
+    resource::{
+        Acme, Secret, Tls,
+        frontend::https::{ExternalAccount, Issued},
+    },
+};
+use base64::Engine as _;
+use schedule::{Checks, LONGEST_PAUSE};
+use sha2::{Digest as _, Sha256};
+use std::time::Duration;
+use wire::certificates::acme::{Account, Failure, RenewalInfo};
+
+/// Pause when the store takes nothing: the next order would be lost as well.
+const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
+
+/// Starts the reconciler.
+pub fn start(control: &Control) {
+    let own = control.clone();
+    control.scope.component("certificates", async move {
+        wait_for_reports(&own).await;
+        let mut checks = Checks::default();
+        loop {
+            if let Err(error) = reconcile(&own, &own.cache.current().state, &mut checks).await {
+                tracing::warn!(%error, "the outcome of an order is not stored");
+                tokio::time::sleep(STORE_FAILURE_DELAY).await;
+            }
+        }
+    });
+}
+
+/// Makes the order that is most due, or else the most due request for renewal information, or waits until one may be due.
+async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks) -> Result<()> {
+    let (ordered, now) = (plan::acme_hosts(state), clock::now());
+    // An unused certificate is kept until it expires: a CA issues only a few for one name in a week.
+    let unused: Vec<_> =
+        state.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
+    for (host, _) in unused {
+        change(control, false, |cached| Ok(Decision::default().delete(cached, format!("{}{host}", store_key::ISSUED)))).await?;
+    }
+    checks.retain(|host| ordered.contains_key(host));
+    let all: Vec<_> = ordered.iter().map(|(&host, &acme)| (host, acme, state.issued.get(host).map(|one| &**one))).collect();
+    let orders = all.iter().map(|&(host, acme, issued)| (plan::order_due(acme, issued).unwrap_or_default(), host, acme));
+    let order = orders.min_by_key(|(due, ..)| *due);
+    if let Some((_, host, acme)) = order.filter(|(due, ..)| *due <= now) {
+        checks.retain(|other| other != host);
+        return renew(control, host, acme).await;
+    }
+    let requests =
+        all.iter().filter_map(|&(host, acme, issued)| Some((checks.due(host, acme, issued?, now)?, host, acme, issued?)));
+    let request = requests.min_by_key(|(due, ..)| *due);
+    if let Some((_, host, acme, issued)) = request.filter(|(due, ..)| *due <= now) {
+        let answer = wire::certificates::acme::renewal_info(acme, issued.tls.as_ref().map_or("", |tls| &*tls.certificate)).await;
+        checks.record(host, acme, &answer, clock::now());
+        return follow_renewal_info(control, host, issued, answer).await;
+    }
+    let next: Option<Timestamp> = order.map(|(due, ..)| due).into_iter().chain(request.map(|(due, ..)| due)).min();
+    let pause = next.map_or(LONGEST_PAUSE, |due| due.since(now));
+    let is_other = |cached: &CachedState| !cached.state.records.is_same(&state.records);
+    let _ = tokio::time::timeout(pause.duration(), control.cache.subscribe().wait_for(is_other)).await;
+    Ok(())
+}
+
+/// Moves a certificate's renewal into the window that the CA suggests, if that window is new.
+async fn follow_renewal_info(
+    control: &Control,
+    host: &str,
+    issued: &Issued,
+    answer: Result<Option<RenewalInfo>, Failure>,
+) -> Result<()> {
+    let answer = answer.inspect_err(|failure| tracing::warn!(host, error = %failure.error, "cannot get renewal information"));
+    let Some(RenewalInfo { window, explanation, .. }) = answer.ok().flatten().filter(|info| Some(info.window) != issued.window)
+    else {
+        return Ok(());
+    };
+    let due = schedule::due_in(window, issued, clock::now(), u64::from_le_bytes(base::env::random_bytes()));
+    edit(control, host, |issued| (issued.window, issued.due) = (Some(window), due)).await?;
+    let reason = explanation.map(|url| format!(": see {url}")).unwrap_or_default();
+    control.events.record(
+        ObjectKind::Cluster,
+        host,
+        format!("the CA suggests renewal from {} to {}{reason}", window.start, window.end),
+    );
+    Ok(())
+}
+
+async fn renew(control: &Control, host: &str, acme: &Acme) -> Result<()> {
+    let outcome = match order(control, host, acme, false).await {
+        Err(failure) if failure.error.kind == Kind::NotFound => order(control, host, acme, true).await,
+        other => other,
+    };
+    let said = match &outcome {
+        Ok(_) => "certificate issued".to_owned(),
+        Err(failure) => format!("no certificate: {}", failure.error.message),
+    };
+    control.events.record(ObjectKind::Cluster, host, said);
+    edit(control, host, |issued| {
+        (issued.url, issued.attempt, issued.key_id) = (acme.url.clone(), acme.attempt, acme.key_id().map(str::to_owned));
+        match &outcome {
+            Ok(tls) => schedule::record_certificate(issued, tls, clock::now()),
+            Err(failure) => schedule::record_failure(issued, failure, clock::now()),
+        }
+    })
+    .await
+}
+
+async fn order(control: &Control, host: &str, acme: &Acme, new_account: bool) -> Result<Tls, Failure> {
+    let account = account(control, acme, new_account).await?;
+    edit(control, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
+    wait_for_responders(control, host).await;
+    let state = control.cache.current().state;
+    let dns = state.servers.get(&control.server).filter(|_| acme.dns).map(|own| own.address);
+    let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
+    let (certificate, key) = account.order(host, dns, replaced.map(|tls| &*tls.certificate)).await?;
+    wire::certificates::site::check_pair(&certificate, &key)?;
+    let sealed = keyring::current_key(control)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
+    Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
+}
+
+/// Longest wait for the containers that answer a challenge: a new one may have to fetch its image.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// A floating IP has its first holder this long after its balancers serve.
+const ELECTION_DELAY: Duration = Duration::from_secs(5);
+
+/// Waits until those who serve a host name can answer its challenge.
+async fn wait_for_responders(control: &Control, host: &str) {
+    let state = control.cache.current().state;
+    let records: Vec<_> =
+        state.records.all().filter(|record| record.spec.fronts().iter().any(|front| front.host == Some(host))).collect();
+    let serve = |cached: &CachedState| {
+        records
+            .iter()
+            .flat_map(|record| crate::view::record_containers(&cached.state, record))
+            .all(|runs| runs.is_ready_or_lost())
+    };
+    let _ = tokio::time::timeout(START_TIMEOUT, control.cache.subscribe().wait_for(serve)).await;
+    if records.iter().any(|record| record.spec.floating_ip().is_some()) {
+        tokio::time::sleep(ELECTION_DELAY).await;
+    }
+    wait_until_applied(control).await;
+}
+
+/// The cluster's account for this CA, e-mail address and external account; a new one if there is none, or `anew`.
+///
+/// Only a registration uses the HMAC key, so a key that the CA accepts once serves any number of sites.
+async fn account(control: &Control, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
+    let binding = acme.key_id().map(|id| format!(" {id}")).unwrap_or_default();
+    let key =
+        format!("{}{}", store_key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}{binding}", acme.url, acme.email))));
+    if let Some(entry) = control.store.get(&key).await.map_err(crate::store_codec::store_error)?.filter(|_| !new_account) {
+        let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
+        // An account whose key was given up is replaced.
+        if let Ok(credentials) = control.secrets.open(&sealed) {
+            return Account::open(acme, &credentials).await;
+        }
+    }
+    // The CA is not asked for what cannot be stored.
+    keyring::current_key(control)?;
+    let hmac_key = acme
+        .eab
+        .as_ref()
+        .map(|eab| ExternalAccount::decode_key(&decrypt_secret(&eab.hmac_key, &control.secrets)?))
+        .transpose()?;
+    let (account, credentials) = Account::register(acme, hmac_key.as_deref()).await?;
+    let sealed = keyring::current_key(control)?.seal(&credentials);
+    change(control, false, |cached| Decision::default().put(cached, key.clone(), &sealed)).await?;
+    Ok(account)
+}
+
+async fn edit(control: &Control, host: &str, edit: impl Fn(&mut Issued)) -> Result<()> {
+    let changed = change(control, false, |cached| {
+        let mut issued = cached.state.issued.get(host).map(|known| Issued::clone(known)).unwrap_or_default();
+        edit(&mut issued);
+        Decision::default().put(cached, format!("{}{host}", store_key::ISSUED), &issued)
+    });
+    changed.await.map(drop)
+}

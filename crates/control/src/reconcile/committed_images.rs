@@ -1,0 +1,89 @@
+//! Images made for clones and jobs go a while after the last that needed them.
+
+use crate::{
+    Control, admit,
+    http::{remove_unused_content, write},
+};
+use api::{ClusterState, cluster::store_key, image::COMMIT_IMAGE_PREFIX};
+use base::{reconcile::Outcome, supervise::Signal, sync::IgnorePoison as _};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+
+/// Looked at so often.
+const PERIOD: Duration = Duration::from_secs(15);
+/// So long nobody must have needed one: instances that are being removed still use its files.
+const UNUSED_GRACE: Duration = Duration::from_secs(60);
+
+/// Since when each image has been needed by nobody, as far as this process has seen.
+type UnusedSince = Mutex<BTreeMap<String, tokio::time::Instant>>;
+
+/// Starts the reconciler.
+pub fn start(control: &Control) {
+    let (control_task, signal) = (control.clone(), Signal::new());
+    let idle = UnusedSince::default();
+    control
+        .scope
+        .component("commits", async move { base::reconcile::run(&signal, PERIOD, || delete_unused(&control_task, &idle)).await });
+}
+
+async fn delete_unused(control: &Control, unused_since: &UnusedSince) -> Outcome {
+    let state = control.cache.current().state;
+    let due = expired_images(&unused_images(&state), &mut unused_since.lock().ignore_poison(), base::env::timer());
+    let mut outcome = Outcome::Done;
+    for name in due {
+        if let Err(error) = remove(control, &name).await {
+            tracing::warn!(%name, %error, "image that nobody needs not removed");
+            outcome = Outcome::Failed;
+        }
+    }
+    outcome
+}
+
+/// Names of images of ours that neither a container nor a job needs, in any revision it may go back to.
+fn unused_images(state: &ClusterState) -> Vec<String> {
+    let ours = state.images.values().filter(|record| record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX));
+    ours.filter(|record| admit::image::needed_by(state, &record.digest).is_none()).map(|record| record.name.clone()).collect()
+}
+
+/// Those that have been so for long enough.
+fn expired_images(
+    unneeded: &[String],
+    unused_since: &mut BTreeMap<String, tokio::time::Instant>,
+    now: tokio::time::Instant,
+) -> Vec<String> {
+    unused_since.retain(|name, _| unneeded.contains(name));
+    let since = unneeded.iter().map(|name| (name, *unused_since.entry(name.clone()).or_insert(now)));
+    since.filter(|(_, since)| now.saturating_duration_since(*since) >= UNUSED_GRACE).map(|(name, _)| name.clone()).collect()
+}
+
+async fn remove(control: &Control, name: &str) -> api::Result<()> {
+    let key = format!("{}{name}", store_key::IMAGES);
+    let digest = control.cache.current().state.images.get(name).map(|record| record.digest.clone());
+    write::change(control, false, |cached| {
+        if unused_images(&cached.state).iter().any(|other| other == name) {
+            Ok(write::Decision::with_summary(format!("delete image {name}")).delete(cached, key.clone()))
+        } else {
+            Ok(write::Decision::unchanged(format!("image {name} is needed")))
+        }
+    })
+    .await?;
+    if let Some(digest) = digest {
+        remove_unused_content(control, &digest).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_image_is_deleted_only_after_the_grace_period() {
+        let now = base::env::timer();
+        let (mut idle, image) = (BTreeMap::new(), vec!["commit/c1:aa".to_owned()]);
+        assert_eq!(expired_images(&image, &mut idle, now), [""; 0]);
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE / 2), [""; 0]);
+        assert_eq!(expired_images(&[], &mut idle, now + UNUSED_GRACE), [""; 0], "needed again");
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE * 2), [""; 0]);
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE * 3), image);
+    }
+}

@@ -1,0 +1,56 @@
+//! Brings registered services into the world, as far as backends name them. Other registrations wake nobody.
+
+use crate::Control;
+use api::{Name, resource::Records};
+use discovery::{Origin, State};
+use imbl::OrdMap;
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddrV4},
+    time::Duration,
+};
+
+/// Registrations may come by the thousand a second. Balancers follow them this often.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Starts the reconciler.
+pub fn start(control: &Control) {
+    let own = control.clone();
+    control.scope.component("registered backends", async move { run(&own).await });
+}
+
+async fn run(control: &Control) -> Result<(), String> {
+    let feed = control.discovery.feed();
+    let (mut worlds, mut states) = (control.cache.subscribe(), feed.subscribe());
+    let (mut records, mut names) = (Records::default(), BTreeSet::new());
+    loop {
+        let state = worlds.borrow_and_update().state.clone();
+        if !records.is_same(&state.records) {
+            (records, names) = (state.records.clone(), plan::backend_services(&state));
+        }
+        states.mark_unchanged();
+        let found = instances(&feed.current(), &names);
+        if found != state.registered {
+            control.cache.update(|cached| cached.state.registered = found);
+            tokio::time::sleep(MIN_INTERVAL).await;
+        }
+        let changed = tokio::select! {
+            changed = worlds.changed() => changed,
+            changed = states.changed(), if !names.is_empty() => changed,
+        };
+        changed.map_err(|error| error.to_string())?;
+    }
+}
+
+/// Anybody may register. A loopback address would lead a balancer's clients to its own administration port.
+fn instances(state: &State, names: &BTreeSet<Name>) -> OrdMap<Name, Vec<SocketAddrV4>> {
+    let of = |name: &Name| {
+        let registered = state.group(name.as_str())?.healthy().iter().filter(|one| one.service.origin != Origin::Cluster);
+        let addresses = registered.filter_map(|one| match one.ip? {
+            IpAddr::V4(ip) if !ip.is_loopback() && !ip.is_unspecified() => Some(SocketAddrV4::new(ip, one.service.port)),
+            _ => None,
+        });
+        Some((name.clone(), addresses.collect::<Vec<_>>()))
+    };
+    names.iter().filter_map(of).collect()
+}

@@ -1,0 +1,155 @@
+//! Drives a session of [`treesync`] between two agents. The manager passes the frames on, so the servers need not reach each other.
+
+use api::{Bytes, Error, Name, Result, cluster::transfer::TransferProgress};
+use std::{io, time::Duration};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, ReadHalf, WriteHalf};
+use treesync::frame::{self, HEADER_BYTES, Signal};
+use wire::client::Upgraded;
+
+/// Bytes that are read or written at a time.
+const BUFFER: usize = 64 << 10;
+/// After a round as short as this, little is left for the last one.
+const SHORT_ROUND: Duration = Duration::from_millis(300);
+/// Most rounds before the last one.
+const ROUNDS_MAX: u32 = 8;
+/// A limited stream may catch up by so much after a pause.
+const BURST: Duration = Duration::from_millis(100);
+
+/// The connection to one agent.
+pub struct Side {
+    from: Incoming,
+    to: Outgoing,
+}
+
+impl Side {
+    pub fn new(server: &Name, stream: Upgraded) -> Self {
+        let (from, to) = tokio::io::split(stream);
+        Self {
+            from: Incoming { server: server.clone(), stream: BufReader::with_capacity(BUFFER, from) },
+            to: Outgoing { server: server.clone(), stream: BufWriter::with_capacity(BUFFER, to) },
+        }
+    }
+}
+
+/// A session. A broken connection is an error of the kind `Unreachable`: a new session can resume.
+pub struct Relay<F> {
+    source: Side,
+    target: Side,
+    progress: TransferProgress,
+    report: F,
+}
+
+impl<F: FnMut(TransferProgress)> Relay<F> {
+    /// Passes the target's inventory to the source.
+    pub async fn open(mut source: Side, mut target: Side, report: F) -> Result<Self> {
+        forward_frames(&mut target.from, &mut source.to, None, |_, _| {}).await?;
+        Ok(Self { source, target, progress: TransferProgress::default(), report })
+    }
+
+    /// Runs rounds while the trees are in use, for as long as the rounds get shorter.
+    pub async fn converge(&mut self, bandwidth: Option<Bytes>) -> Result<()> {
+        let mut before = Duration::MAX;
+        for _ in 0..ROUNDS_MAX {
+            let began = base::env::timer();
+            self.round(false, bandwidth).await?;
+            let took = began.elapsed();
+            if took < SHORT_ROUND || took > before / 4 * 3 {
+                break;
+            }
+            before = took;
+        }
+        Ok(())
+    }
+
+    /// Runs the last round, and waits until the target has it on disk.
+    pub async fn finish(mut self) -> Result<()> {
+        self.round(true, None).await
+    }
+
+    /// Runs one round, and waits until the target has it on disk.
+    pub async fn round(&mut self, last: bool, bandwidth: Option<Bytes>) -> Result<()> {
+        let Self { source, target, progress, report } = self;
+        (progress.round, progress.done) = (progress.round + 1, Bytes(0));
+        let mut order = Vec::new();
+        Signal::Round { last }.write(&mut order).map_err(|error| Error::failed(error.to_string()))?;
+        source.to.write(&order, true).await?;
+        let sent = forward_frames(&mut source.from, &mut target.to, bandwidth, |length, signal| {
+            progress.sent.0 += length;
+            if let Some(Signal::Progress { done, total }) = signal {
+                (progress.done, progress.total) = (Bytes(*done), Bytes(*total));
+            }
+            report(*progress);
+        });
+        // The target answers early when it fails.
+        match tokio::try_join!(target.from.next(), sent)? {
+            ((_, signal), ()) if signal == Some(Signal::End { last }) => Ok(()),
+            _ => Err(Error::failed(format!("server {} did not acknowledge the files", target.from.server))),
+        }
+    }
+}
+
+/// Passes frames on, up to the end of an inventory or a round.
+async fn forward_frames(
+    from: &mut Incoming,
+    to: &mut Outgoing,
+    limit: Option<Bytes>,
+    mut on_frame: impl FnMut(u64, Option<&Signal>),
+) -> Result<()> {
+    let mut due = base::env::timer();
+    loop {
+        let (frame, signal) = from.next().await?;
+        to.write(&frame, signal.is_some()).await?;
+        on_frame(frame.len() as u64, signal.as_ref());
+        if matches!(signal, Some(Signal::End { .. })) {
+            return Ok(());
+        }
+        if let Some(Bytes(limit)) = limit {
+            due = due.max(base::env::timer() - BURST) + Duration::from_nanos(frame.len() as u64 * 1_000_000_000 / limit.max(1));
+            tokio::time::sleep_until(due).await;
+        }
+    }
+}
+
+struct Incoming {
+    server: Name,
+    stream: BufReader<ReadHalf<Upgraded>>,
+}
+
+impl Incoming {
+    /// The next frame, and the signal in it.
+    async fn next(&mut self) -> Result<(Vec<u8>, Option<Signal>)> {
+        match self.read().await.map_err(|error| connection_error(&self.server, &error))? {
+            (_, Some(Signal::Failed(why))) => {
+                Err(Error::failed(api::error::sanitise_message(format!("on {}: {why}", self.server))))
+            }
+            frame => Ok(frame),
+        }
+    }
+
+    async fn read(&mut self) -> io::Result<(Vec<u8>, Option<Signal>)> {
+        let mut head = [0; HEADER_BYTES];
+        self.stream.read_exact(&mut head).await?;
+        let mut frame = vec![0; HEADER_BYTES + frame::payload_length(head)?];
+        frame[..HEADER_BYTES].copy_from_slice(&head);
+        self.stream.read_exact(&mut frame[HEADER_BYTES..]).await?;
+        let signal = Signal::from_frame(head, &frame[HEADER_BYTES..])?;
+        Ok((frame, signal))
+    }
+}
+
+struct Outgoing {
+    server: Name,
+    stream: BufWriter<WriteHalf<Upgraded>>,
+}
+
+impl Outgoing {
+    async fn write(&mut self, frame: &[u8], flush: bool) -> Result<()> {
+        let broken = |error| connection_error(&self.server, &error);
+        self.stream.write_all(frame).await.map_err(broken)?;
+        if flush { self.stream.flush().await.map_err(broken) } else { Ok(()) }
+    }
+}
+
+fn connection_error(server: &Name, error: &io::Error) -> Error {
+    Error::unreachable(format!("the connection to server {server} broke")).detail(error.to_string())
+}

@@ -1,0 +1,105 @@
+//! Tokens; here those that servers join with: a secret shown once, stored as its hash, with an end and a number of uses.
+
+pub mod bearer;
+pub mod record;
+pub mod registry;
+pub mod usage;
+
+use crate::{state_cache::CachedState, store_codec::encode};
+use api::{Error, Result, Timestamp, cluster::store_key, image::registry::Access, primitives::quantity::Span, view::Token};
+use record::{JoinRecord, hash, id};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{net::SocketAddr, sync::Arc};
+use store::Write;
+use wire::join_token::JoinToken;
+
+/// A token is good for a day when nothing is said.
+const DEFAULT_LIFETIME: Span = Span::seconds(24 * 3600);
+/// Most uses of one token.
+const USES_MAX: u32 = 10_000;
+
+/// What a new token allows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Grant {
+    /// How long it is good for; when absent a day, 90 days for the API, a year for the registry.
+    #[serde(default)]
+    pub valid: Option<Span>,
+    /// How many servers may join with it; one when absent.
+    #[serde(default)]
+    pub uses: Option<u32>,
+    /// It is for the registry, and allows this there; servers do not join with it then.
+    #[serde(default)]
+    pub registry: Option<Access>,
+    /// It is a bearer token for the API, with this role.
+    #[serde(default)]
+    pub api: Option<api::cluster::access::ApiGrant>,
+}
+
+fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
+    Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None, api: None }
+}
+
+/// A new token, and the write that makes it good.
+pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(Token, Write)> {
+    if let Some(asked) = &grant.api {
+        if grant.uses.is_some() || grant.registry.is_some() {
+            return Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do"));
+        }
+        return bearer::grant(asked, grant.valid, address, authority);
+    }
+    if let Some(access) = grant.registry {
+        return registry::grant(access, grant.valid);
+    }
+    let uses_left = grant.uses.unwrap_or(1);
+    if uses_left == 0 || uses_left > USES_MAX {
+        return Err(Error::usage(format!("a token for {uses_left} servers cannot be made: use 1 to {USES_MAX}")));
+    }
+    let secret = hex::encode(base::env::random_bytes::<20>());
+    let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(DEFAULT_LIFETIME));
+    let record = JoinRecord { expires, uses_left };
+    let hash = hash(&secret);
+    let write = Write::Put { key: format!("{}{hash}", store_key::TOKENS), value: encode(&record)? };
+    Ok((view(&hash, &record, Some(JoinToken { address, authority, secret }.to_string())), write))
+}
+
+/// Every token that is stored.
+pub fn list(cached: &CachedState, uses: &usage::TokenUsage) -> Vec<Token> {
+    let token = |(key, value): (&String, &Arc<[u8]>)| {
+        let record = serde_json::from_slice(value).ok()?;
+        Some(view(key.strip_prefix(store_key::TOKENS)?, &record, None))
+    };
+    let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
+    let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, uses.last_used(hash)));
+    cached.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
+}
+
+/// Fewest characters of an id that name a token.
+const ID_MIN: usize = 4;
+
+/// The key of the token with this id.
+pub fn find(cached: &CachedState, id: &str) -> Result<String> {
+    let wanted = format!("{}{id}", store_key::TOKENS);
+    let found = cached.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
+    let registry = || cached.registry_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
+    let found = found.or_else(|| registry().map(|hash| format!("{}{hash}", store_key::REGISTRY_TOKENS)));
+    let bearer = || cached.api_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
+    let found = found.or_else(|| bearer().map(|hash| format!("{}{hash}", store_key::API_TOKENS)));
+    found.ok_or_else(|| Error::not_found(format!("no token {id}")).hint("see: roost token list"))
+}
+
+/// The write that uses a token up by one. An unknown, used or expired one is refused.
+pub fn spend(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
+    let refused = |why: &str| Error::not_allowed(format!("the join token is {why}")).hint("make a new one: roost token create");
+    let key = format!("{}{}", store_key::TOKENS, hash(secret));
+    let stored = cached.tokens.get(&key).ok_or_else(|| refused("not known here, or was used already"))?;
+    let mut record: JoinRecord = serde_json::from_slice(stored).map_err(|_| refused("damaged"))?;
+    if Timestamp(base::env::now_millis()) > record.expires {
+        return Err(refused("expired"));
+    }
+    record.uses_left = record.uses_left.saturating_sub(1);
+    let used = key.clone();
+    let write = if record.uses_left == 0 { Write::Delete { key } } else { Write::Put { key, value: encode(&record)? } };
+    Ok((used, write))
+}

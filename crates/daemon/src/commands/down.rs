@@ -1,0 +1,193 @@
+//! `roost down` and `roost leave`: the end of everything of ours on this machine.
+
+use crate::{
+    config, print_progress,
+    processes::{agent, daemon},
+};
+use api::{Error, Result, path};
+use driver::shared_storage::SharedStorage as _;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use std::{fs, path::Path, process::Command, time::Duration};
+use wire::{client::Client, identity::Identity};
+
+/// How long the daemon may take to end before it is killed.
+const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time that a container in the server's own network has to stop.
+const HOST_NETWORK_GRACE: api::Span = api::Span::seconds(3);
+/// Time between two looks whether it has.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// `roost down`.
+pub fn run() -> Result<u8> {
+    let known = config::load()?.is_some();
+    stop_daemon()?;
+    remove_all()?;
+    if known {
+        print_progress("Roost is gone from this machine");
+    } else {
+        print_progress("nothing of Roost was on this machine");
+    }
+    Ok(0)
+}
+
+/// `roost leave`: tells the cluster first.
+pub fn leave(with_volumes: bool) -> Result<u8> {
+    let config = config::require()?;
+    if config.manager {
+        return Err(Error::conflict(format!("{} is the cluster's manager", config.name))
+            .hint("end the whole cluster, on each server: roost down"));
+    }
+    let volumes = volumes();
+    if !volumes.is_empty() && !with_volumes {
+        return Err(Error::conflict(format!("server {} still has volumes: {}", config.name, volumes.join(", ")))
+            .hint("move them to another server first, or delete them with the rest: roost leave -y"));
+    }
+    let identity = Identity::load(&config::identity_path())?;
+    let asked = crate::commands::up::block_on(async {
+        let client = Client::tls(config.control, &identity)?;
+        let path = format!("{}/{}?force=true", path::SERVERS, config.name);
+        client.send::<(), api::view::ChangeSummary>(http::Method::DELETE, &path, &()).await
+    });
+    match asked {
+        // Somebody has removed this server before. What is left of Roost is on this machine.
+        Err(error) if error.kind == api::Kind::NotAllowed => {
+            print_progress(&format!("the cluster refuses this server: {}", error.message))
+        }
+        other => drop(other.map_err(|error| error.hint("if the cluster is gone for ever: roost down"))?),
+    }
+    run()
+}
+
+/// The names of this server's volumes, in order. They are read from the disk, so the agent need not run.
+fn volumes() -> Vec<String> {
+    let entries = fs::read_dir(config::state_path("agent").join(driver::volume::VOLUMES_DIR)).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    names.retain(|name| !name.starts_with('.'));
+    names.sort();
+    names
+}
+
+/// Ends the daemon and with it manager and agent. Containers live on until [`clear`].
+fn stop_daemon() -> Result<()> {
+    if Path::new("/run/systemd/system").exists() {
+        let _ = Command::new("systemctl").args(["disable", "--now", "--quiet", "roost"]).status();
+    }
+    let Some(pid) = daemon::running_pid() else { return Ok(()) };
+    let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
+    let started = base::env::instant();
+    while daemon::running_pid() == Some(pid) {
+        if started.elapsed() > DAEMON_STOP_TIMEOUT {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        if started.elapsed() > DAEMON_STOP_TIMEOUT * 2 {
+            return Err(Error::failed(format!("the daemon (process {pid}) does not end")));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Removes containers, network and files. Each part is tried, whatever became of the others; what failed is said.
+fn remove_all() -> Result<()> {
+    let mut problems = Vec::new();
+    let mut note = |what: &str, outcome: std::result::Result<(), String>| {
+        if let Err(why) = outcome {
+            problems.push(format!("{what}: {why}"));
+        }
+    };
+    // First, because a container that waits for a storage server cannot be killed while it has the mount.
+    let shared = agent::shared();
+    for name in shared.present() {
+        note(name.as_str(), shared.remove(&name).map_err(|error| error.to_string()));
+    }
+    match agent::runtimes().and_then(|runtimes| Ok([runtimes, vec![agent::build_runtime()?]].concat())) {
+        Ok(runtimes) => {
+            for runtime in runtimes {
+                for pod in runtime.observe().unwrap_or_default() {
+                    // Such a program may have changed the server's network: keepalived gives up its floating IP when it is asked to stop.
+                    if pod.pid.is_some_and(is_in_host_network) {
+                        let _ = runtime.stop(pod.id, HOST_NETWORK_GRACE);
+                    }
+                    note(&format!("container {}", pod.id), runtime.remove(pod.id).map_err(|error| error.message));
+                }
+            }
+        }
+        Err(error) => note("containers", Err(error.message)),
+    }
+    note(
+        "network",
+        agent::network().map_err(|error| error.message).and_then(|network| network.clear().map_err(|error| error.message)),
+    );
+    note("cgroups", agent::remove_cgroups());
+    for dir in [path::RUN_DIR, path::STATE_DIR] {
+        note(dir, remove_dir(Path::new(dir)));
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => {
+            Err(Error { details: problems, ..Error::failed("not everything of Roost could be removed") }
+                .hint("repeat: roost down"))
+        }
+    }
+}
+
+fn is_in_host_network(pid: u32) -> bool {
+    fs::read_link(format!("/proc/{pid}/ns/net")).ok() == fs::read_link("/proc/self/ns/net").ok()
+}
+
+pub fn remove_dir(dir: &Path) -> std::result::Result<(), String> {
+    // A link leads to another disk. Removing only the link would leave keys and data there.
+    let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    unmount_below(dir);
+    let gone = if is_mount(&real) || dir.is_symlink() { empty_dir(&real) } else { fs::remove_dir_all(&real) };
+    match gone {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
+        _ => Ok(()),
+    }
+}
+
+/// A directory that is itself a mount (in a sandbox) stays, empty.
+pub fn empty_dir(dir: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+    }
+    Ok(())
+}
+
+fn mounts() -> Vec<String> {
+    let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    text.lines().filter_map(|line| line.split(' ').nth(4).map(str::to_owned)).collect()
+}
+
+fn is_mount(dir: &Path) -> bool {
+    mounts().iter().any(|mount| Path::new(mount) == dir)
+}
+
+/// Nothing of ours is mounted below our directories any more, whatever a crash left; deepest first.
+pub fn unmount_below(dir: &Path) {
+    let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let mut below: Vec<_> =
+        mounts().into_iter().filter(|mount| Path::new(mount) != dir && Path::new(mount).starts_with(dir)).collect();
+    below.sort_by_key(|mount| std::cmp::Reverse(mount.len()));
+    for mount in below {
+        let _ = nix::mount::umount2(mount.as_str(), nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_linked_directory_is_emptied_where_it_is() {
+        let top = tempfile::tempdir().unwrap();
+        let (link, real) = (top.path().join("link"), top.path().join("real"));
+        fs::create_dir_all(real.join("identity")).and_then(|()| std::os::unix::fs::symlink(&real, &link)).unwrap();
+        remove_dir(&link).unwrap();
+        assert_eq!(fs::read_dir(&link).unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,103 @@
+//! `roost join`: this machine becomes a server of a cluster that there is.
+
+use crate::{
+    Join,
+    commands::up,
+    config::{self, Config},
+    machine, print_progress,
+};
+use api::{
+    Error, Result, path,
+    view::{JoinRequest, JoinResponse, Version},
+};
+use std::path::Path;
+use wire::{
+    client::Client,
+    identity::{self, Identity},
+    join_token::JoinToken,
+};
+
+/// Runs it.
+pub fn run(request: Join) -> Result<u8> {
+    if let Some(config) = config::load()? {
+        return Err(Error::conflict(format!("this machine is server {} of a cluster already", config.name))
+            .hint("leave it first: roost leave"));
+    }
+    let token = read_token(&request.token)?;
+    let started = base::env::instant();
+    let (config, subnet) = up::block_on(join(&request, &token))?;
+    up::start_daemon()?;
+    up::block_on(up::wait_until_alive(&config))?;
+    let facts = machine::facts();
+    print_progress(&format!(
+        "{} joined in {:.1} s   {} cores · {} · {} · containers {subnet}",
+        config.name,
+        started.elapsed().as_secs_f32(),
+        facts.cpu,
+        facts.memory,
+        facts.os,
+    ));
+    Ok(0)
+}
+
+/// `-` stands for standard input, which keeps the token out of the process list.
+fn read_token(word: &str) -> Result<JoinToken> {
+    if word != "-" {
+        return word.parse();
+    }
+    // A user at a terminal ends the token with Enter, not with the end of the input.
+    let stdin = std::io::stdin();
+    let mut line = String::new();
+    if std::io::IsTerminal::is_terminal(&stdin) {
+        stdin.read_line(&mut line).map_err(|error| Error::failed(format!("cannot read the token: {error}")))?;
+    } else {
+        line = api::primitives::text::read(stdin, "standard input")?;
+    }
+    line.lines().next().unwrap_or_default().parse()
+}
+
+async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4Net)> {
+    let client = Client::join(token)?;
+    let (csr, key) = identity::signing_request()?;
+    let body = JoinRequest {
+        secret: token.secret.clone(),
+        name: request.name.clone().map_or_else(machine::host_name, Ok)?,
+        address: request.advertise,
+        subnet: parse_subnet(request)?,
+        csr,
+        facts: machine::facts(),
+        labels: parse_labels(request)?,
+    };
+    let answer: JoinResponse = client.send(http::Method::POST, path::JOIN, &body).await?;
+    let identity = Identity { certificate: answer.certificate, key, authority: answer.authority };
+    config::create_private_dir(Path::new(path::STATE_DIR))?;
+    identity.save(&config::identity_path())?;
+    let version: Version = Client::tls(token.address, &identity)?.get(path::VERSION).await?;
+    let config = Config {
+        format: api::FORMAT_VERSION,
+        name: answer.server.name,
+        address: answer.server.address,
+        translated: !::agent::is_local_address(answer.server.address),
+        manager: false,
+        control: token.address,
+        domain: version.domain,
+    };
+    config::save(&config)?;
+    Ok((config, answer.server.subnet))
+}
+
+fn parse_subnet(request: &Join) -> Result<Option<ipnet::Ipv4Net>> {
+    let Some(text) = &request.subnet else { return Ok(None) };
+    text.parse()
+        .map(Some)
+        .map_err(|_| Error::usage(format!("{text:?} is not a subnet: write an address and a prefix, as in 10.0.4.0/24")))
+}
+
+fn parse_labels(request: &Join) -> Result<std::collections::BTreeMap<String, String>> {
+    let pair = |text: &String| {
+        let split = text.split_once('=').filter(|(key, _)| !key.is_empty());
+        let (key, value) = split.ok_or_else(|| Error::usage(format!("{text:?} is not a label: write key=value")))?;
+        Ok((key.to_owned(), value.to_owned()))
+    };
+    request.labels.iter().map(pair).collect()
+}

@@ -1,0 +1,216 @@
+//! `roost restore`: this bare machine becomes a server of a cluster's backup, with that server's name and key.
+//!
+//! The file that makes it a server is written last. A restore that fails removes what it has written, and the next one does so
+//! for one that was killed.
+
+mod data;
+
+use crate::{
+    commands::{down, up},
+    config::{self, Config},
+    machine, print_output, print_progress,
+    processes::manager,
+};
+use api::{
+    ClusterState, Error, Kind, Name, Result, Timestamp,
+    backup::{Point, Recovery, Subject, contents},
+    cluster::server::ServerSpec,
+    path,
+};
+use backup::{Index, Scratch, cannot};
+use control::recover::{RecoveredStore, ServerContents};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
+use store::embedded::Embedded;
+use wire::{
+    encryption::Keys,
+    identity::{self, Identity},
+};
+
+/// Holds the scratch directories. While it exists, everything in the state directory belongs to an unfinished restore.
+const SCRATCH_DIR: &str = "restoring";
+/// Longest wait for an old server to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The exit code of a dry run that would change something.
+const WOULD_CHANGE: u8 = 2;
+
+/// Runs it.
+pub fn run(request: &Recovery) -> Result<u8> {
+    let lock = lock_empty_machine()?;
+    let restored = Restoration::read(request).and_then(Restoration::execute);
+    let Ok(Some((config, notes))) = restored else {
+        down::remove_dir(Path::new(path::STATE_DIR)).map_err(cannot("remove the unfinished restore"))?;
+        return restored.map(|_| WOULD_CHANGE);
+    };
+    fs::remove_dir_all(config::state_path(SCRATCH_DIR)).map_err(cannot("remove the scratch directory"))?;
+    drop(lock);
+    notes.iter().for_each(|note| base::stdio::note(&format!("note: {note}")));
+    up::start_daemon()?;
+    up::block_on(up::wait_until_alive(&config))?;
+    print_progress(&format!("server {} is restored at {}, and starts its containers", config.name, config.address));
+    Ok(0)
+}
+
+/// Makes sure that this machine has nothing to lose, and that no other restore runs.
+fn lock_empty_machine() -> Result<File> {
+    let (state, hint) = (Path::new(path::STATE_DIR), "to delete all of Roost on this machine: roost down");
+    if let Some(config) = config::load()? {
+        let error = Error::conflict(format!("this machine is server {}, and a cluster is restored on a bare one", config.name));
+        return Err(error.hint("for a volume, container or database: roost backup restore <name>"));
+    }
+    config::create_private_dir(state)?;
+    // The store locks the state directory itself.
+    config::create_private_dir(Path::new(path::RUN_DIR))?;
+    let lock = File::open(path::RUN_DIR).map_err(cannot("open the run directory"))?;
+    lock.try_lock().map_err(|_| Error::conflict("another restore is running on this machine"))?;
+    if config::state_path(SCRATCH_DIR).exists() {
+        down::unmount_below(state);
+        down::empty_dir(state).map_err(cannot("remove the unfinished restore"))?;
+    }
+    let mut entries = fs::read_dir(state).map_err(cannot("read the state directory"))?.flatten();
+    if entries.any(|entry| entry.file_name() != "lost+found" && entry.file_name() != "log") {
+        return Err(Error::conflict(format!("{} is not empty", path::STATE_DIR)).hint(hint));
+    }
+    Ok(lock)
+}
+
+fn scratch(request: &Recovery, name: &str) -> Result<Scratch> {
+    Scratch::new(request.access.clone(), &config::state_path(SCRATCH_DIR).join(name))
+}
+
+struct Restoration<'a> {
+    request: &'a Recovery,
+    point: Point,
+    indexes: BTreeMap<Name, Index>,
+    state: RecoveredStore,
+    keys: String,
+}
+
+impl<'a> Restoration<'a> {
+    fn read(request: &'a Recovery) -> Result<Self> {
+        let scratch = scratch(request, ".state")?;
+        let mut points = Point::from_snapshots(&scratch.repository.list()?);
+        points.retain(|point| point.series.subject == Subject::Cluster.to_string());
+        if points.is_empty() {
+            return Err(Error::not_found(format!("{} holds no backup of a cluster", request.access.repository)));
+        }
+        if request.dry_run {
+            points.iter().for_each(|point| base::stdio::note(&point.summary()));
+        }
+        let point = Point::choose(&points, request.point.as_deref())?;
+        let indexes = point.parts.iter().map(|(server, id)| Ok((server.clone(), scratch.open(id)?)));
+        let indexes = indexes.collect::<Result<BTreeMap<_, _>>>()?;
+        scratch.fetch(&indexes[&point.lead], Some(&[contents::STATE.to_owned()]), &drop)?;
+        let state = scratch.state()?;
+        Ok(Self { request, point, indexes, state: RecoveredStore::read(&state)?, keys: state.keys })
+    }
+
+    /// None after a dry run.
+    fn execute(mut self) -> Result<Option<(Config, Vec<String>)>> {
+        let (server, gathers) = (self.server()?, self.request.server.is_none());
+        if gathers && !self.request.all {
+            require_no_survivor(&self.state.state)?;
+        }
+        let config = self.config(&server)?;
+        let mut parts: ServerContents = self.indexes.iter().map(|(name, index)| (name.clone(), index.contents.clone())).collect();
+        let notes = if config.manager { self.state.adapt(&server, &parts, gathers)? } else { Vec::new() };
+        parts.retain(|name, _| gathers || *name == server.name);
+        let names = parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ");
+        let plan = format!("restore {names} from {} of {} as server {}", self.point.id, self.point.time, server.name);
+        if self.request.dry_run {
+            return print_output(&([vec![plan], notes].concat().join("\n") + "\n")).map(|()| None);
+        }
+        base::stdio::note(&plan);
+        self.fetch(&server, &parts)?;
+        if config.manager {
+            self.write_store()?;
+        }
+        config::save(&config).map(|()| Some((config, notes)))
+    }
+
+    /// The server that this machine becomes.
+    fn server(&self) -> Result<ServerSpec> {
+        let name = self.request.server.as_ref().unwrap_or(&self.point.lead);
+        let saved = self.state.state.servers.get(name).filter(|_| self.indexes.contains_key(name));
+        let saved = saved.ok_or_else(|| Error::not_found(format!("restore point {} has no server {name}", self.point.id)))?;
+        let old = Some(saved.address).filter(|address| ::agent::is_local_address(*address));
+        Ok(ServerSpec {
+            address: self.request.advertise.or(old).unwrap_or_else(machine::own_address),
+            ..ServerSpec::clone(saved)
+        })
+    }
+
+    fn config(&self, server: &ServerSpec) -> Result<Config> {
+        let ClusterState { cluster, servers, .. } = &self.state.state;
+        let found = cluster.as_ref().zip(servers.get(&self.point.lead));
+        let (cluster, lead) = found.ok_or_else(|| Error::failed("the saved state has no cluster"))?;
+        let manager = server.name == lead.name;
+        let address = if manager { server.address } else { self.request.manager.unwrap_or(lead.address) };
+        let control = SocketAddr::new(address, path::MANAGER_PORT);
+        if !manager && TcpStream::connect_timeout(&control, CONNECT_TIMEOUT).is_err() {
+            return Err(Error::unreachable(format!(
+                "no manager answers at {address}: restore {} first, or give --manager",
+                lead.name
+            )));
+        }
+        let (name, address, domain) = (server.name.clone(), server.address, cluster.domain.clone());
+        Ok(Config {
+            format: api::FORMAT_VERSION,
+            name,
+            address,
+            translated: !::agent::is_local_address(address),
+            manager,
+            control,
+            domain,
+        })
+    }
+
+    fn fetch(&self, server: &ServerSpec, parts: &ServerContents) -> Result<()> {
+        for (name, contents) in parts {
+            let scratch = scratch(self.request, name.as_str())?;
+            scratch.fetch(&self.indexes[name], None, &|text| base::stdio::note(&format!("{name}: {text}")))?;
+            data::volumes(&scratch, name, parts, &self.state.state)?;
+            data::containers(&scratch, contents)?;
+            data::images(&scratch, contents)?;
+            if *name == server.name {
+                self.renew(Identity::load(&scratch.item_path(contents::IDENTITY)?)?, server)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The key stays, because the other servers know this one by it. The certificate may have expired.
+    fn renew(&self, saved: Identity, server: &ServerSpec) -> Result<()> {
+        let (request, subject) =
+            (wire::authority::signing_request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
+        let certificate = self.state.authority.sign(&request, &subject, up::CERTIFICATE_LIFETIME, &[server.address])?;
+        Identity { certificate, ..saved }.save(&config::identity_path())
+    }
+
+    fn write_store(self) -> Result<()> {
+        manager::save_authority(&self.state.authority)?;
+        Keys::empty(&config::state_path("secrets.key")).add(&self.keys)?;
+        let opened = Embedded::open(&manager::store_file());
+        let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
+        up::block_on(self.state.write(&store, Timestamp(base::env::now_millis()).since(self.point.time)))
+    }
+}
+
+/// Gathering removes the other servers from the cluster. One that still runs has newer data than the backup.
+fn require_no_survivor(state: &ClusterState) -> Result<()> {
+    let answers = |server: &ServerSpec| {
+        TcpStream::connect_timeout(&SocketAddr::new(server.address, path::AGENT_PORT), CONNECT_TIMEOUT).is_ok()
+    };
+    let survivor = std::thread::scope(|scope| {
+        let probes: Vec<_> = state.servers.values().map(|one| scope.spawn(move || answers(one).then_some(&one.name))).collect();
+        probes.into_iter().find_map(|probe| probe.join().ok()?)
+    });
+    let refusal =
+        |name| format!("server {name} still answers: name the lost server with --server, or restore a copy of all with --all");
+    survivor.map_or(Ok(()), |name| Err(Error::conflict(refusal(name))))
+}

@@ -1,0 +1,210 @@
+//! `roost up`: this machine becomes a cluster of one server.
+
+use crate::{
+    Up,
+    config::{self, Config},
+    machine, print_progress,
+    processes::{daemon, manager},
+};
+use api::{
+    Error, Kind, Name, Result, Timestamp,
+    cluster::server::{Liveness, ServerSpec},
+    path,
+    spec::ClusterSpec,
+    view::ServerView,
+};
+use std::{
+    fs::{self, File},
+    net::{IpAddr, SocketAddr},
+    os::unix::{fs::OpenOptionsExt as _, process::CommandExt},
+    path::Path,
+    process::{Command, Stdio},
+    time::Duration,
+};
+use store::embedded::Embedded;
+use wire::{
+    client::Client,
+    identity::{Authority, Subject},
+};
+
+/// How long a server's certificate is good for.
+pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+/// How long the daemon may take to answer.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time between two looks whether it answers.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Sets the VXLAN identifier apart from those people choose by hand, which tend to be small.
+const VNI: u32 = 0x52_53;
+
+/// Runs it.
+pub fn run(request: Up) -> Result<u8> {
+    let config = match config::load()? {
+        Some(config) => config,
+        None => create_cluster(&request)?,
+    };
+    if daemon::running_pid().is_some() {
+        print_progress(&format!("{} is up already", config.name));
+        return Ok(0);
+    }
+    if !request.detach {
+        daemon::run()?;
+        return Ok(0);
+    }
+    start_daemon()?;
+    let server = block_on(wait_until_alive(&config))?;
+    print_progress(&format!(
+        "cluster \"{}\" is up   manager and agent on {} ({}), state in {}",
+        request.cluster,
+        config.name,
+        server.spec.address,
+        path::STATE_DIR
+    ));
+    base::stdio::note(&format!("  containers get {}, names end in .{}", server.spec.subnet, config.domain));
+    base::stdio::note("  next: roost run -d --name web -p 8080:80 <image>    add a server: roost server add s2 root@<address>");
+    Ok(0)
+}
+
+/// Runs one small future to its end.
+pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Error::failed(format!("no runtime: {error}")))?.block_on(future)
+}
+
+/// Founds the cluster: keys, identity, the store's first commit, and last the file that makes this machine a server. Whatever a
+/// failed or interrupted attempt left is put aside by beginning again from nothing.
+fn create_cluster(request: &Up) -> Result<Config> {
+    let name = request.name.clone().map_or_else(machine::host_name, Ok)?;
+    let address = request.advertise.unwrap_or_else(machine::own_address);
+    let (cluster, server) = initial_specs(request, &name, address)?;
+    let _ = fs::remove_file(manager::store_file());
+    config::create_private_dir(Path::new(path::STATE_DIR))?;
+    let authority = Authority::create(request.cluster.as_str())?;
+    manager::save_authority(&authority)?;
+    let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
+    identity.save(&config::identity_path())?;
+    let server = ServerSpec { key_fingerprint: identity.fingerprint()?, ..server };
+    let opened = Embedded::open(&manager::store_file());
+    let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
+    block_on(control::bootstrap::create_cluster(&store, &cluster, &server))?;
+    let config = Config {
+        format: api::FORMAT_VERSION,
+        name,
+        address,
+        translated: !::agent::is_local_address(address),
+        manager: true,
+        control: SocketAddr::new(address, path::MANAGER_PORT),
+        domain: cluster.domain,
+    };
+    config::save(&config)?;
+    Ok(config)
+}
+
+/// The default range is also the default of many clouds' private networks. Containers would take the addresses of other machines.
+fn require_outside_range(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
+    if !ipnet::IpNet::V4(range).contains(&address) {
+        return Ok(());
+    }
+    let other = if range.addr().octets()[0] == 10 { "172.20.0.0/16" } else { "10.0.0.0/16" };
+    let error = Error::usage(format!("this machine's address {address} is in {range}, the range for containers"));
+    Err(error.hint(format!("choose a range that your network does not use, for example --range {other}")))
+}
+
+fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, ServerSpec)> {
+    let range: ipnet::Ipv4Net = request
+        .range
+        .parse()
+        .map_err(|_| Error::usage(format!("{:?} is not a range of addresses: write one as 10.0.0.0/16", request.range)))?;
+    if range.prefix_len() >= request.prefix || request.prefix > 29 {
+        return Err(Error::usage(format!(
+            "servers cannot get a /{} each out of {range}: use a prefix of {} to 29",
+            request.prefix,
+            range.prefix_len() + 1
+        )));
+    }
+    api::resource::network::reserved_range_error(range).map_or(Ok(()), |why| Err(Error::usage(why)))?;
+    require_outside_range(range, address)?;
+    if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
+        return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));
+    }
+    // The first subnet stays free, so that server 1 gets x.y.1.0/24: numbers of servers and subnets agree.
+    let subnets = range.subnets(request.prefix).map_err(|error| Error::usage(error.to_string()))?;
+    let subnet =
+        subnets.clone().nth(1).or_else(|| subnets.clone().next()).ok_or_else(|| Error::usage("the range has no room"))?;
+    let now = Timestamp(base::env::now_millis());
+    let cluster = ClusterSpec {
+        name: request.cluster.clone(),
+        domain: request.domain.clone(),
+        range: range.trunc(),
+        ipv6: api::network::ipv6::Prefix::unique_local(now).next().filter(|_| request.ipv6),
+        server_prefix: request.prefix,
+        vni: VNI,
+        network: request.network,
+        created: now,
+        key_age: None,
+        bgp: None,
+    };
+    let server = ServerSpec {
+        name: name.clone(),
+        number: 1,
+        address,
+        subnet,
+        manager: true,
+        draining: false,
+        labels: Default::default(),
+        key_fingerprint: String::new(),
+        facts: machine::facts(),
+        joined: now,
+        mesh: Default::default(),
+    };
+    Ok((cluster, server))
+}
+
+/// Where `make install` and `server add` put the unit, and where the Debian package does.
+const UNIT_PATHS: [&str; 2] = ["/etc/systemd/system/roost.service", "/usr/lib/systemd/system/roost.service"];
+
+/// Starts the daemon in the background: by systemd where it runs and knows us, else by ourselves.
+pub fn start_daemon() -> Result<()> {
+    if Path::new("/run/systemd/system").exists() && UNIT_PATHS.iter().any(|unit| Path::new(unit).exists()) {
+        let status = Command::new("systemctl").args(["enable", "--now", "--quiet", "roost"]).status();
+        return match status {
+            Ok(status) if status.success() => Ok(()),
+            _ => Err(Error::failed("systemd could not start Roost").hint("journalctl -u roost")),
+        };
+    }
+    config::create_private_dir(Path::new(path::RUN_DIR))?;
+    config::create_private_dir(&config::state_path("log"))?;
+    let log = File::options().create(true).append(true).mode(0o600).open(config::state_path("log/daemon.log"));
+    let log = log.map_err(|error| Error::failed(format!("cannot write the daemon's log: {error}")))?;
+    let own =
+        std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
+    let mut command = Command::new(own);
+    command.arg("daemon").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).current_dir("/");
+    // SAFETY: setsid is async-signal-safe and touches nothing of the parent.
+    unsafe { command.pre_exec(|| nix::unistd::setsid().map(drop).map_err(Into::into)) };
+    command.spawn().map(drop).map_err(|error| Error::failed(format!("the daemon cannot be started: {error}")))
+}
+
+/// Waits until the control plane answers and this server is there.
+pub async fn wait_until_alive(config: &Config) -> Result<ServerView> {
+    let client = Client::unix(path::SOCKET);
+    let started = base::env::instant();
+    loop {
+        let answer: Result<ServerView> = client.get(&format!("{}/{}", path::SERVERS, config.name)).await;
+        match answer {
+            Ok(server) if server.liveness == Liveness::Alive => return Ok(server),
+            answer if started.elapsed() > START_TIMEOUT => return Err(start_timeout_error(answer.err())),
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// What the daemon said last, for an error that explains itself.
+fn start_timeout_error(cause: Option<Error>) -> Error {
+    let mut error = Error::new(Kind::Unreachable, format!("Roost did not come up within {} s", START_TIMEOUT.as_secs()));
+    error.details.extend(cause.map(|cause| cause.message));
+    for part in ["daemon", "manager", "agent"] {
+        let text = fs::read_to_string(config::state_path(&format!("log/{part}.log"))).unwrap_or_default();
+        error.details.extend(text.lines().rev().take(3).map(|line| format!("{part}: {line}")));
+    }
+    error.hint(format!("logs are in {}/log", path::STATE_DIR))
+}

@@ -1,0 +1,199 @@
+//! `roost agent`: the agent with real drivers, as a process.
+
+use crate::{
+    config::{self, Config},
+    machine,
+    processes::{daemon, dns_server},
+};
+use agent::Drivers;
+use api::{
+    Error, Kind, Result, cluster::server::ServerFacts, network::dataplane::WIREGUARD_INTERFACE, path, spec::ContainerKind,
+};
+use base::supervise::Scope;
+use driver::{
+    BuildNetworkDriver, DriverError, Network, Runtime,
+    runtime::{Inspect, PodChanged},
+};
+use std::{
+    ffi::OsString,
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+use wire::identity::Identity;
+
+/// Cgroup that pods lie in.
+const CGROUP: &str = "roost";
+/// Pods that are started or stopped at once: twice the processors, since half of such work waits for disks.
+fn parallel() -> usize {
+    std::thread::available_parallelism().map_or(2, std::num::NonZero::get) * 2
+}
+
+fn self_command(subcommand: &str) -> Vec<OsString> {
+    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
+    vec![program.into_os_string(), OsString::from(subcommand)]
+}
+
+fn runtime_options() -> runtime::Options {
+    runtime::Options {
+        run_dir: config::run_path("pods"),
+        state_dir: config::state_path("pods"),
+        log_dir: config::state_path("pod-logs"),
+        cgroup_parent: CGROUP.to_owned(),
+        shim: self_command("shim"),
+    }
+}
+
+fn unusable(what: &'static str) -> impl Fn(DriverError) -> Error {
+    move |error| Error::new(Kind::Failed, format!("{what} cannot be used")).detail(error.message)
+}
+
+/// Cgroup that commands of builds lie in.
+const BUILDS_CGROUP: &str = "roost-builds";
+
+/// Commands of builds run apart from the pods that the cluster knows.
+fn build_options() -> runtime::Options {
+    runtime::Options {
+        run_dir: config::run_path("builds"),
+        state_dir: config::state_path("builds/pods"),
+        log_dir: config::state_path("builds/pod-logs"),
+        cgroup_parent: BUILDS_CGROUP.to_owned(),
+        shim: self_command("shim"),
+    }
+}
+
+/// Builds images with the parts that the agent has.
+fn builder(
+    images: &Arc<image::ContentStore>,
+    build_network: Arc<dyn BuildNetworkDriver>,
+    outer: Option<PathBuf>,
+) -> Result<Arc<dyn driver::Builder>> {
+    let broken = |error: runtime::Error| unusable("the runtime of builds")(error.into());
+    let store = Arc::clone(images);
+    let tools = build::Drivers {
+        apt_settings: Arc::new(move |dir: &Path, target: &Path| store.share_apt_settings(dir, target)),
+        runtime: Arc::new(runtime::Oci::new(build_options(), Box::new(|_| {})).map_err(broken)?),
+        inspect: Arc::new(runtime::Inspector::new(build_options()).map_err(broken)?),
+        networks: build_network,
+        images: Arc::clone(images) as Arc<dyn driver::Images>,
+        layers: Arc::clone(images) as Arc<dyn driver::Layers>,
+    };
+    let options = build::Options { state_dir: config::state_path("builds"), network: outer };
+    let builder = build::Builder::new(options, tools).map_err(|error| unusable("builds")(error.into()))?;
+    Ok(Arc::new(builder))
+}
+
+/// Both runtimes; the one for system containers only where LXC is installed.
+fn create_runtimes(changed: PodChanged) -> Result<Vec<Arc<dyn Runtime>>> {
+    let changed: Arc<PodChanged> = Arc::new(changed);
+    let callback = |changed: &Arc<PodChanged>| -> PodChanged {
+        let changed = Arc::clone(changed);
+        Box::new(move |id| changed(id))
+    };
+    let start = |error: runtime::Error| unusable("the container runtime")(error.into());
+    let mut runtimes: Vec<Arc<dyn Runtime>> =
+        vec![Arc::new(runtime::Oci::new(runtime_options(), callback(&changed)).map_err(start)?)];
+    if machine::has_program("lxc-start") {
+        runtimes.push(Arc::new(runtime::Lxc::new(runtime_options(), callback(&changed)).map_err(start)?));
+    }
+    Ok(runtimes)
+}
+
+/// The runtimes by themselves, for cleaning up.
+pub fn runtimes() -> Result<Vec<Arc<dyn Runtime>>> {
+    create_runtimes(Box::new(|_| {}))
+}
+
+/// The runtime of builds by itself, for cleaning up.
+pub fn build_runtime() -> Result<Arc<dyn Runtime>> {
+    let start = |error: runtime::Error| unusable("the runtime of builds")(error.into());
+    Ok(Arc::new(runtime::Oci::new(build_options(), Box::new(|_| {})).map_err(start)?))
+}
+
+/// Removes the cgroups that held pods.
+pub fn remove_cgroups() -> std::result::Result<(), String> {
+    let removed = [CGROUP, BUILDS_CGROUP].map(runtime::remove_cgroup_parent);
+    removed.into_iter().collect::<runtime::Result<()>>().map_err(|error| error.to_string())
+}
+
+/// The driver of shares and pools.
+pub fn shared() -> storage::shared::SharedDriver {
+    storage::shared::SharedDriver::new(storage::shared::Layout { run: path::RUN_DIR.into(), state: config::state_path("agent") })
+}
+
+/// The network driver.
+pub fn network() -> Result<Arc<dyn Network>> {
+    kernel_network().map(|network| network as Arc<dyn Network>)
+}
+
+fn kernel_network() -> Result<Arc<net::KernelNetwork>> {
+    let wireguard = net::wireguard::Options {
+        keys: config::state_path("wireguard"),
+        sockets: config::run_path("wireguard"),
+        program: self_command("wireguard"),
+        kernel: true,
+    };
+    let network = net::KernelNetwork::new(net::Options::new(Path::new(path::RUN_DIR), wireguard));
+    network.map(Arc::new).map_err(|error| unusable("the network")(error.into()))
+}
+
+/// What the cluster is told of this server, with the key that others know it by.
+fn facts(network: &net::KernelNetwork) -> ServerFacts {
+    let key = network.keys().public(WIREGUARD_INTERFACE);
+    let wireguard = key.inspect_err(|error| tracing::warn!(%error, "no encrypted networks here")).ok();
+    ServerFacts { wireguard, ..machine::facts() }
+}
+
+/// Runs the agent until asked to end.
+pub fn run() -> Result<()> {
+    let config = config::require()?;
+    let identity = Identity::load(&config::identity_path())?;
+    config::create_private_dir(&PathBuf::from(path::RUN_DIR))?;
+    agent::release_reserve_if_full(&config::state_path("agent"));
+    let (changed, receiver) = agent::change_channel();
+    let runtimes = create_runtimes(changed)?;
+    let inspect: Arc<dyn Inspect> =
+        Arc::new(runtime::Inspector::new(runtime_options()).map_err(|error| unusable("the runtime")(error.into()))?);
+    let outer = Some(PathBuf::from(path::OUTER_NETWORK)).filter(|path| path.exists());
+    let images = image::ContentStore::open(image::Options {
+        network: outer.clone(),
+        // Of the same build as this process, whatever has been put in its file's place since.
+        ..image::Options::new(config::state_path("images"), vec!["/proc/self/exe".into(), "unpack".into()])
+    });
+    let images = Arc::new(images.map_err(unusable("the image store"))?);
+    let network = kernel_network()?;
+    let builder = builder(&images, Arc::clone(&network) as Arc<dyn BuildNetworkDriver>, outer)?;
+    debug_assert!(runtimes.iter().any(|runtime| runtime.info().kind == ContainerKind::App));
+    let run_dir = Path::new(path::RUN_DIR);
+    agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("no place in memory for secrets: {error}")))?;
+    let options = agent::Options {
+        server: config.name.clone(),
+        // On the same machine it is there whatever becomes of the network.
+        manager: if config.manager { (Ipv4Addr::LOCALHOST, config.control.port()).into() } else { config.control },
+        address: (!config.translated).then_some(config.address),
+        follow: Arc::new(|manager| config::save(&Config { control: manager, ..config::require()? })),
+        identity,
+        renewed: Arc::new(|identity| identity.save(&config::identity_path())),
+        state_dir: config::state_path("agent"),
+        run_dir: run_dir.to_owned(),
+        listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::AGENT_PORT)),
+        parallel: parallel(),
+        facts: facts(&network),
+        tunnel_socket: (!config.manager).then(|| PathBuf::from(path::SOCKET)),
+        discovery_socket: Some(PathBuf::from(path::DISCOVERY_DIR).join(path::DISCOVERY_SOCKET)),
+        forget_on_refusal: true,
+    };
+    daemon::serve("agent", |scope: Scope| async move {
+        let names = dns_server::start(config.domain, &scope);
+        let content = Arc::clone(&images) as Arc<dyn driver::Content>;
+        let ports = Arc::new(net::ServerPorts::default());
+        let reach = Arc::clone(&network) as Arc<dyn driver::Reach>;
+        let keys = Arc::new(network.keys().clone());
+        let shared = shared();
+        let (volumes, shared) = (storage::local().into_iter().chain(shared.drivers()).collect(), Some(Arc::new(shared) as _));
+        let drivers =
+            Drivers { runtimes, volumes, shared, inspect, network, reach, keys, ports, images, content, builder, names };
+        let ended = agent::run(options, drivers, receiver, scope).await;
+        ended.map_err(|error| Error::from_chain(Kind::Failed, "the agent ended", &error))
+    })
+}

@@ -1,0 +1,86 @@
+//! `roost manager`: the control plane as a process.
+
+use crate::{config, processes::daemon};
+use api::{Error, Kind, Result, path};
+use base::supervise::Scope;
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+use store::embedded::Embedded;
+use wire::{
+    encryption::Keys,
+    identity::{Authority, Identity},
+};
+
+/// Where the cluster's state is.
+pub fn store_file() -> PathBuf {
+    config::state_path("store.redb")
+}
+
+/// Where the authority's certificate and key are; only on managers.
+pub fn authority_dir() -> PathBuf {
+    config::state_path("authority")
+}
+
+/// Keeps the authority, key readable by root only.
+pub fn save_authority(authority: &Authority) -> Result<()> {
+    let certificate = authority.certificate_pem().to_owned();
+    let identity = Identity { certificate: certificate.clone(), key: authority.key_pem(), authority: certificate };
+    identity.save(&authority_dir())
+}
+
+fn load_authority() -> Result<Authority> {
+    let identity = Identity::load(&authority_dir())?;
+    Authority::from_pem(&identity.certificate, &identity.key)
+}
+
+/// The agent of this server has its certificate renewed: looked at this often.
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Until this server has another certificate than this one: then the manager has to begin anew.
+async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String> {
+    while Identity::load(&config::identity_path()).is_ok_and(|identity| identity.certificate == own) {
+        tokio::time::sleep(CERTIFICATE_POLL_INTERVAL).await;
+    }
+    Err("this server has a new certificate, and the manager begins anew with it".to_owned())
+}
+
+/// The keys of secrets. Without a file of its own, the manager takes the agent's copy.
+fn load_keys() -> Result<Keys> {
+    let keys = Keys::load(&config::state_path("secrets.key"))
+        .map_err(|error| error.hint("move the file away, and see: roost secret key show"))?;
+    if keys.newest().is_none() {
+        let copy = Keys::load(&config::state_path("agent/secrets.key"))?;
+        keys.add(&copy.export(&copy.ids()))?;
+    }
+    Ok(keys)
+}
+
+/// Runs the control plane until asked to end.
+pub fn run() -> Result<()> {
+    let config = config::require()?;
+    let options = control::Options {
+        server: config.name.clone(),
+        identity: Identity::load(&config::identity_path())?,
+        authority: load_authority()?,
+        secrets: load_keys()?,
+        listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT)),
+        socket: PathBuf::from(path::SOCKET),
+        store_file: store_file(),
+        events: config::state_path("events"),
+    };
+    config::create_private_dir(&PathBuf::from(path::RUN_DIR))?;
+    let _ = fs::remove_file(path::SOCKET);
+    let opened = Embedded::open(&store_file());
+    let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be opened", &error))?;
+    let own = options.identity.certificate.clone();
+    daemon::serve("manager", |scope: Scope| async move {
+        scope.component("certificate", wait_for_new_certificate(own));
+        let ended = control::run(options, Arc::new(store), scope.clone()).await;
+        ended.map_err(|error| Error::from_chain(Kind::Failed, "the control plane ended", &error))
+    })
+}

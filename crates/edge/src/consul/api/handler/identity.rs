@@ -1,0 +1,54 @@
+//! `/v1/agent/self` and `/v1/agent/members`: what an endpoint says about itself and the cluster's servers.
+
+use crate::consul::api::{
+    Context, Reply,
+    blocking_query::{Topic, read},
+};
+use api::Result;
+use discovery::State;
+use serde_json::{Value, json};
+
+/// The Consul release whose API the endpoint follows. Clients compare it with a minimum, or choose features by it, so Roost's own
+/// version would be refused. It has no suffix, which version parsers would read as a prerelease.
+const CONSUL_VERSION: &str = "1.16.0";
+/// Roost's own version, which takes the place of Consul's commit.
+const REVISION: &str = concat!("roost-", env!("CARGO_PKG_VERSION"));
+
+/// A member of the cluster. `consul members` reads the version from the tag `build`.
+pub fn member(name: &str, address: &str, datacenter: &str) -> Value {
+    let build = format!("{CONSUL_VERSION}:{REVISION}");
+    let tags =
+        json!({"role": "consul", "dc": datacenter, "build": build, "port": "8300", "vsn": "2", "vsn_min": "2", "vsn_max": "3"});
+    json!({
+        "Name": name, "Addr": address, "Port": 8301, "Status": 1, "Tags": tags,
+        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+    })
+}
+
+/// Answers `/v1/agent/self`.
+pub fn agent(ctx: &Context<'_>) -> Result<Reply> {
+    let options = &ctx.endpoint.options;
+    let state = ctx.endpoint.replica.current();
+    let config = json!({
+        "Datacenter": options.datacenter,
+        "PrimaryDatacenter": options.datacenter,
+        "NodeName": options.node,
+        "NodeID": state.nodes.get(&options.node).map_or("", |node| node.id.as_str()),
+        "Server": true,
+        "Version": CONSUL_VERSION,
+        "Revision": REVISION,
+        "SessionTTLMin": super::session::TTL.0 * 1_000_000,
+    });
+    let stats = json!({"build": {"version": CONSUL_VERSION, "revision": REVISION, "prerelease": ""}});
+    let member = member(&options.node, &options.address.to_string(), &options.datacenter);
+    Reply::json(ctx.call, &json!({"Config": config, "DebugConfig": {}, "Member": member, "Stats": stats, "Meta": {}}))
+}
+
+/// Answers `/v1/agent/members` with the nodes of the catalog.
+pub async fn members(ctx: &Context<'_>) -> Result<Reply> {
+    let datacenter = &ctx.endpoint.options.datacenter;
+    let show = |state: &State| {
+        Reply::list(ctx.call, state.nodes.iter().map(|(_, node)| member(&node.name, &node.address, datacenter)).collect())
+    };
+    read(ctx, Topic::Catalog, show).await
+}

@@ -1,0 +1,129 @@
+//! Keeps manifests and indexes as they came: pushed ones, and the indexes images were chosen from.
+
+use crate::{
+    error::{Error, io_error},
+    format::{
+        digest::Digest,
+        manifest::{self, Configuration, Descriptor, Document, MAX_CONFIG, MAX_MANIFEST},
+    },
+    store::{ContentStore, layout::Layout, marker::HeldMarker},
+};
+use api::{
+    Bytes,
+    image::registry::{Code, HeldManifest, OciError, Runnable},
+};
+use std::fs;
+
+/// Keeps a manifest that was pushed.
+pub fn hold(store: &ContentStore, bytes: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
+    if bytes.len() as u64 > MAX_MANIFEST {
+        return Err(OciError::new(Code::SizeInvalid, format!("the manifest has more than {MAX_MANIFEST} bytes")));
+    }
+    let invalid = |error: Error| OciError::new(Code::ManifestInvalid, error.to_string());
+    let document = Document::parse(bytes, "the manifest").map_err(invalid)?;
+    let media_type = &normalise_media_type(media_type);
+    if let Some(inner) = document.media_type.as_deref().filter(|inner| normalise_media_type(inner) != *media_type) {
+        return Err(OciError::new(
+            Code::ManifestInvalid,
+            format!("the manifest says it is {inner}, its request that it is {media_type}"),
+        ));
+    }
+    store_manifest(store, bytes, document.descriptors().collect())?;
+    Ok(describe(store, bytes, document, media_type))
+}
+
+/// A media type without parameters, in small letters, for neither parameters nor case make another of it (RFC 9110, section 8.3.1).
+fn normalise_media_type(media_type: &str) -> String {
+    media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+/// Keeps the index an image was chosen from, and what is here of what it names.
+pub fn hold_index(store: &ContentStore, bytes: &[u8]) -> Result<(), Error> {
+    let document = Document::parse(bytes, "the index")?;
+    let here = document.descriptors().filter(|descriptor| store.blob_size(&descriptor.digest).is_some()).collect();
+    store_manifest(store, bytes, here).map_err(|refusal| Error::content(refusal.message))
+}
+
+/// Puts manifest and marker in place, if all it names is here.
+fn store_manifest(store: &ContentStore, bytes: &[u8], named: Vec<&Descriptor>) -> Result<(), OciError> {
+    let layout = store.layout();
+    let staging = layout.staging()?;
+    let staged = staging.write_synced(bytes)?;
+    let references: Vec<Digest> = named.iter().map(|descriptor| descriptor.digest.clone()).collect();
+    let held = HeldMarker::new(Digest::compute(bytes), references);
+    store.hold_with(held, |held| {
+        for descriptor in &named {
+            require_blob(layout, descriptor)?;
+        }
+        let blob = layout.blob(&held.digest);
+        fs::rename(&staged, &blob).map_err(io_error("put in place", &blob))?;
+        held.write(layout, &staging)?;
+        for digest in &held.references {
+            layout.clear_arrival(digest);
+        }
+        Ok(())
+    })
+}
+
+fn require_blob(layout: &Layout, descriptor: &Descriptor) -> Result<(), OciError> {
+    let digest = &descriptor.digest;
+    let missing = || OciError::new(Code::ManifestBlobUnknown, format!("the manifest names {digest}, which was not pushed"));
+    match fs::metadata(layout.blob(digest)).map_err(|_| missing())?.len() {
+        size if size == descriptor.size => Ok(()),
+        size => Err(OciError::new(
+            Code::ManifestInvalid,
+            format!("the manifest says that {digest} has {} bytes, but it has {size}", descriptor.size),
+        )),
+    }
+}
+
+fn describe(store: &ContentStore, bytes: &[u8], document: Document, media_type: &str) -> HeldManifest {
+    let configured = document.config.as_ref().map(|config| config.media_type.clone());
+    HeldManifest {
+        digest: Digest::compute(bytes).to_string(),
+        media_type: media_type.to_owned(),
+        size: bytes.len() as u64,
+        artifact_type: document.artifact_type.clone().or(configured).filter(|kind| !kind.is_empty()),
+        subject: document.subject.as_ref().map(|subject| subject.digest.to_string()),
+        annotations: document.annotations.clone(),
+        manifests: document.manifests.iter().map(|inner| inner.digest.to_string()).collect(),
+        runs: runnable_image(store, &Digest::compute(bytes), document)
+            .unwrap_or_else(|error| Runnable::Nothing(error.to_string())),
+    }
+}
+
+/// What this machine would run of a manifest that is here.
+fn runnable_image(store: &ContentStore, digest: &Digest, document: Document) -> Result<Runnable, Error> {
+    if !document.manifests.is_empty() {
+        let chosen = manifest::choose(&document.manifests, "it")?.digest.clone();
+        let inner = Document::parse(&store.read(&chosen, MAX_MANIFEST)?, "its manifest")?;
+        if !inner.manifests.is_empty() {
+            return Err(Error::content("it is an index of indexes, of which nothing is run"));
+        }
+        return runnable_image(store, &chosen, inner);
+    }
+    let media_type = document.config.as_ref().map(|config| config.media_type.clone()).unwrap_or_default();
+    if !manifest::CONFIG_TYPES.contains(&media_type.as_str()) {
+        let kind = document.artifact_type.unwrap_or(media_type);
+        return Err(Error::content(format!("it is no image, but of type {kind:?}")));
+    }
+    let manifest = document.manifest("it")?;
+    let config = Configuration::parse(&store.read(&manifest.config.digest, MAX_CONFIG)?, manifest.layers.len())?;
+    config.check_platform("it")?;
+    let size = Bytes(manifest.layers.iter().map(|layer| layer.size).sum());
+    Ok(Runnable::Image { digest: digest.to_string(), size, config: Box::new(config.summary()) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn media_type_ignores_parameters_and_case() {
+        let plain = "application/vnd.oci.image.manifest.v1+json";
+        for same in [plain, "Application/VND.OCI.Image.Manifest.V1+JSON", &format!(" {plain} ; charset=utf-8")] {
+            assert_eq!(normalise_media_type(same), plain, "{same}");
+        }
+        assert_ne!(normalise_media_type("application/json"), plain);
+    }
+}

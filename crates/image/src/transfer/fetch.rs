@@ -1,0 +1,272 @@
+//! Makes an image be here from a place that has its blobs: another server, a registry, an unpacked OCI layout.
+
+use crate::{
+    error::{Error, Result, io_error},
+    format::{
+        digest::Digest,
+        manifest::{self, Configuration, Descriptor, Document, MAX_CONFIG, MAX_MANIFEST},
+    },
+    import::layer::{self, BlobMode, Expected},
+    store::{ContentStore, ImageClaim, Part, Work},
+};
+use api::image::LocalImage;
+use base::{backoff::Backoff, sync::IgnorePoison as _};
+use driver::image::{BlobSource, Progress};
+use std::{
+    fs::File,
+    io::{self, Read, Seek as _, SeekFrom},
+    path::PathBuf,
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+/// Layers fetched at a time.
+const MAX_PARALLEL_TRANSFERS: usize = 4;
+/// Times one transfer that breaks off is taken up again without having got any further.
+const MAX_TRIES: u32 = 6;
+/// Further than that counts.
+const MIN_PROGRESS_BYTES: u64 = 1 << 20;
+
+/// Where blobs come from.
+pub trait Source: Sync {
+    /// Opens one from this byte on.
+    fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>>;
+
+    /// The file it is in, if it is on this server's disk already.
+    fn file(&self, _digest: &Digest) -> Option<PathBuf> {
+        None
+    }
+
+    /// Whether [`Source::open`] has its own retries, so that its errors are final.
+    fn retries(&self) -> bool {
+        false
+    }
+}
+
+/// Another server.
+struct PeerSource<'a> {
+    source: &'a dyn BlobSource,
+    image: &'a Digest,
+}
+
+impl Source for PeerSource<'_> {
+    fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>> {
+        let mut reader = self.source.open(self.image.as_str(), digest.as_str()).map_err(|e| match e.retryable {
+            true => Error::Remote(e.message),
+            false => Error::Request(e.message),
+        })?;
+        let skipped = io::copy(&mut (&mut reader).take(offset), &mut io::sink());
+        match skipped.map_err(|e| Error::Remote(format!("reading {digest} again: {e}")))? {
+            n if n == offset => Ok(reader),
+            _ => Err(Error::Remote(format!("reading {digest} again: it ended sooner than before"))),
+        }
+    }
+}
+
+/// Makes the image with this manifest be here.
+pub fn ensure(store: &ContentStore, digest: &Digest, source: &dyn BlobSource, progress: Progress<'_>) -> Result<LocalImage> {
+    let _busy = match store.claim_image(digest) {
+        ImageClaim::Stored(image) => return Ok(*image),
+        ImageClaim::Acquired(busy) => busy,
+    };
+    let work = store.start_work(progress)?;
+    let source = LocalFirst { work: &work, fallback: &PeerSource { source, image: digest } };
+    let manifest = read_verified(&source, digest, MAX_MANIFEST, "the manifest")?;
+    fetch_image(&work, &manifest, &source)
+}
+
+/// The store itself, and another place for what it lacks: blobs may be here that were pushed, or came with another image.
+pub struct LocalFirst<'a> {
+    /// Keeps what was found here.
+    pub work: &'a Work<'a>,
+    /// Where the rest is.
+    pub fallback: &'a dyn Source,
+}
+
+impl Source for LocalFirst<'_> {
+    fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>> {
+        let Some(path) = self.work.pin_blob(digest) else { return self.fallback.open(digest, offset) };
+        let mut file = File::open(&path).map_err(io_error("open", &path))?;
+        file.seek(SeekFrom::Start(offset)).map_err(io_error("read", &path))?;
+        Ok(Box::new(file))
+    }
+
+    fn file(&self, digest: &Digest) -> Option<PathBuf> {
+        self.work.pin_blob(digest).or_else(|| self.fallback.file(digest))
+    }
+
+    fn retries(&self) -> bool {
+        self.fallback.retries()
+    }
+}
+
+/// Makes the image be here from its manifest, which is known to be right. The caller has the turn.
+pub fn fetch_image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result<LocalImage> {
+    let manifest = Document::parse(bytes, "the manifest")?.manifest("the manifest")?;
+    let config = read_verified(source, &manifest.config.digest, MAX_CONFIG, "the configuration")?;
+    let configuration = Configuration::parse(&config, manifest.layers.len())?;
+    configuration.check_platform("the image")?;
+    let diff_ids = configuration.rootfs.diff_ids;
+    let _turns = work.store.claim_layers(&diff_ids);
+    let jobs: Vec<(&Descriptor, &Digest)> = manifest.layers.iter().zip(&diff_ids).collect();
+    let parts = run_parallel(&jobs, work, |(descriptor, diff_id)| fetch_layer(work, descriptor, diff_id, source))?;
+    work.commit(bytes, &config, parts)
+}
+
+fn fetch_layer(work: &Work<'_>, descriptor: &Descriptor, diff_id: &Digest, source: &dyn Source) -> Result<Part> {
+    let digest = &descriptor.digest;
+    if let Some(present) = work.pin_layer(digest, diff_id) {
+        return Ok(Part::Present(present));
+    }
+    let what = format!("layer {digest}");
+    let wanted = Expected { what: &what, digest: Some(digest), size: Some(descriptor.size), diff_id: Some(diff_id) };
+    let layer = match source.file(digest) {
+        Some(path) => {
+            let file = File::open(&path).map_err(io_error("open", &path))?;
+            layer::import_layer(work, file, &wanted, BlobMode::InPlace(path))
+        }
+        None => layer::import_layer(work, ResumingReader::open(source, digest, descriptor.size)?, &wanted, BlobMode::Verbatim),
+    };
+    layer.map(|layer| Part::New(Box::new(layer)))
+}
+
+/// A small blob, verified, in memory.
+pub fn read_verified(source: &dyn Source, digest: &Digest, limit: u64, what: &str) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let reader = ResumingReader::open(source, digest, 0)?;
+    reader.take(limit + 1).read_to_end(&mut bytes).map_err(|e| Error::Remote(format!("reading {what} {digest}: {e}")))?;
+    if bytes.len() as u64 > limit {
+        return Err(Error::content(format!("{what} {digest} has more than {limit} bytes, the most that is taken")));
+    }
+    if Digest::compute(&bytes) != *digest {
+        return Err(Error::content(format!("{what} is damaged: its content has another digest than {digest}")));
+    }
+    Ok(bytes)
+}
+
+/// Does each job, [`PARALLEL`] at a time. The first error stops the others and is the answer.
+pub fn run_parallel<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> Result<T> + Sync) -> Result<Vec<T>> {
+    let next = AtomicUsize::new(0);
+    let done = Mutex::new(Vec::with_capacity(jobs.len()));
+    let failed = Mutex::new(None);
+    let worker = || {
+        while let Some((index, job)) = {
+            let i = next.fetch_add(1, Ordering::Relaxed);
+            jobs.get(i).map(|j| (i, j))
+        } {
+            if work.cancelled() {
+                return;
+            }
+            match run(job) {
+                Ok(value) => done.lock().ignore_poison().push((index, value)),
+                Err(error) => {
+                    failed.lock().ignore_poison().get_or_insert(error);
+                    work.cancel();
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..MAX_PARALLEL_TRANSFERS.min(jobs.len()) {
+            scope.spawn(worker);
+        }
+        worker();
+    });
+    if let Some(error) = failed.into_inner().ignore_poison() {
+        return Err(error);
+    }
+    let mut done = done.into_inner().ignore_poison();
+    done.sort_by_key(|(index, _)| *index);
+    Ok(done.into_iter().map(|(_, value)| value).collect())
+}
+
+/// A transfer that is taken up again where it broke off, a bounded number of times.
+struct ResumingReader<'a> {
+    source: &'a dyn Source,
+    digest: &'a Digest,
+    /// Known size; 0 when it is not.
+    size: u64,
+    done: u64,
+    /// How far it was when it broke off last.
+    last_reset_offset: u64,
+    reader: Box<dyn Read + Send>,
+    backoff: Backoff,
+}
+
+impl<'a> ResumingReader<'a> {
+    fn open(source: &'a dyn Source, digest: &'a Digest, size: u64) -> Result<Self> {
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+        loop {
+            match source.open(digest, 0) {
+                Ok(reader) => return Ok(Self { source, digest, size, done: 0, last_reset_offset: 0, reader, backoff }),
+                Err(Error::Remote(_)) if !source.retries() && backoff.tries() < MAX_TRIES => {
+                    std::thread::sleep(backoff.next_delay())
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn resume(&mut self, why: &io::Error) -> io::Result<()> {
+        if self.done >= self.last_reset_offset + MIN_PROGRESS_BYTES {
+            self.backoff.reset();
+            self.last_reset_offset = self.done;
+        }
+        loop {
+            if self.backoff.tries() >= MAX_TRIES {
+                return Err(io::Error::new(why.kind(), why.to_string()));
+            }
+            tracing::debug!(digest = %self.digest, done = self.done, %why, "transfer broke off, taking it up again");
+            std::thread::sleep(self.backoff.next_delay());
+            match self.source.open(self.digest, self.done) {
+                Ok(reader) => {
+                    self.reader = reader;
+                    return Ok(());
+                }
+                Err(Error::Remote(_)) if !self.source.retries() => {}
+                Err(error) => return Err(io::Error::other(error.to_string())),
+            }
+        }
+    }
+}
+
+impl Read for ResumingReader<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let error = match self.reader.read(into) {
+                Ok(0) if self.done < self.size && !into.is_empty() => io::Error::from(io::ErrorKind::UnexpectedEof),
+                Ok(n) => {
+                    self.done += n as u64;
+                    return Ok(n);
+                }
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                Err(e) => e,
+            };
+            match self.resume(&error) {
+                Ok(()) => {}
+                // Ending too soon, time and again, is for the reader to judge: it knows what it wanted.
+                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
+                Err(e) => return Err(e),
+            }
+        }
+    }
+}
+
+/// Digest of the manifest for this machine, found from a manifest or through indexes.
+pub fn resolve(start: Descriptor, open: &dyn Fn(&Digest) -> Result<Vec<u8>>, what: &str) -> Result<(Digest, Vec<u8>)> {
+    /// Deepest nesting of indexes followed.
+    const MAX_NESTING: usize = 4;
+    let mut digest = start.digest;
+    for _ in 0..MAX_NESTING {
+        let bytes = open(&digest)?;
+        let document = Document::parse(&bytes, what)?;
+        if document.manifests.is_empty() {
+            return Ok((digest, bytes));
+        }
+        digest = manifest::choose(&document.manifests, what)?.digest.clone();
+    }
+    Err(Error::content(format!("{what} has indexes within indexes more than {MAX_NESTING} deep")))
+}

@@ -1,0 +1,40 @@
+//! Images of apps that are made of packages once, and kept beside the base systems.
+
+use crate::{Lab, OUTSIDE, debian::base_cache::cache_dir};
+use std::{fs, time::Duration};
+
+/// Longest time to make an image of packages.
+const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
+
+impl Lab {
+    /// Gives the cluster the image that the store makes of an app's packages. The first test that needs it has it made, and keeps it.
+    ///
+    /// An image's name is a digest of its recipe. If the store names another image than the kept one, that one replaces it.
+    #[track_caller]
+    pub fn import_app_image(&self, app: &str) {
+        let file = cache_dir().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
+        let _lock = fs::File::create(file.with_extension("lock")).and_then(|lock| lock.lock().map(|()| lock));
+        let (named, file) = (file.with_extension("name"), file.display().to_string());
+        let kept_name = fs::read_to_string(&named).ok();
+        if let Some(name) = &kept_name {
+            self.command(&["image", "import", &file, name]).timeout(BUILD_TIMEOUT).run().assert_code(0);
+        }
+        // `app@release` names another Debian release than the default.
+        let (app, release) = app.split_once('@').unwrap_or((app, "bookworm"));
+        let request = format!(r#"{{"app": "{app}", "from": "packages", "release": "{release}"}}"#);
+        let socket = self.socket("s1").display().to_string();
+        let made =
+            self.exec_on(OUTSIDE, &["curl", "-sS", "--unix-socket", &socket, "--json", &request, "http://roost/v1/images:app"]);
+        let made = made.timeout(BUILD_TIMEOUT).run().assert_code(0);
+        let name =
+            made.stdout.split('"').find(|word| word.starts_with(&format!("app/{app}:"))).unwrap_or_else(|| panic!("{made}"));
+        if kept_name.as_deref() == Some(name) {
+            return;
+        }
+        // A test that was cut off may have left an archive, and must not leave a name without one.
+        let _ = fs::remove_file(&named);
+        let _ = fs::remove_file(&file);
+        self.command(&["image", "export", name, &file]).timeout(BUILD_TIMEOUT).run().assert_code(0);
+        fs::write(&named, name).unwrap_or_else(|error| panic!("{}: {error}", named.display()));
+    }
+}

@@ -1,0 +1,122 @@
+//! Frames on a link, as a program sends and hears them that has all power over its own network, more than any container gives.
+
+use crate::{network::netns::Netns, wait::eventually_some};
+use nix::{
+    ifaddrs::getifaddrs,
+    sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, socket},
+};
+use std::{
+    net::Ipv4Addr,
+    os::fd::{AsRawFd as _, OwnedFd},
+    time::Duration,
+};
+
+/// Longer than a frame takes on a loaded machine.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A number for experiments, which no program listens for (RFC 3692).
+const EXPERIMENTAL_PROTOCOL: u8 = 253;
+
+/// One end of a link.
+pub struct Link {
+    socket: OwnedFd,
+    /// Its own address there.
+    pub mac: [u8; 6],
+}
+
+impl Link {
+    /// The link of this name in a network.
+    #[track_caller]
+    pub fn open(netns: &Netns, name: &str) -> Self {
+        let opened = netns.run(|| {
+            let all = SockProtocol::EthAll;
+            let own = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, all)?;
+            let mut links = getifaddrs()?.filter(|link| link.interface_name == name).filter_map(|link| link.address);
+            let address = links.find_map(|address| address.as_link_addr().copied());
+            let address = address.ok_or(nix::Error::ENODEV)?;
+            bind(own.as_raw_fd(), &address)?;
+            Ok::<_, nix::Error>(Self { socket: own, mac: address.addr().unwrap_or_default() })
+        });
+        opened.unwrap_or_else(|error| panic!("link {name}: {error}"))
+    }
+
+    /// Sends a frame as it is.
+    #[track_caller]
+    pub fn send(&self, frame: &[u8]) {
+        let sent = send(self.socket.as_raw_fd(), frame, MsgFlags::empty());
+        assert_eq!(sent, Ok(frame.len()));
+    }
+
+    /// Sends a frame, and says whether the interface's own filter let it out.
+    pub fn try_send(&self, frame: &[u8]) -> bool {
+        send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
+    }
+
+    /// What has come and gone since the last look.
+    pub fn drain(&self) -> Vec<Vec<u8>> {
+        let mut buffer = vec![0; 1 << 16];
+        let next = || {
+            let length = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
+            Some(buffer[..length].to_vec())
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    /// What comes in, up to this frame.
+    #[track_caller]
+    pub fn receive_until(&self, last: &[u8]) -> Vec<Vec<u8>> {
+        let (mut heard, mut buffer) = (Vec::new(), [0; 2048]);
+        eventually_some(RECEIVE_TIMEOUT, "the last frame", || {
+            while let Ok(length) = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+                if &buffer[..length] == last {
+                    return Some(());
+                }
+                heard.push(buffer[..length].to_vec());
+            }
+            None
+        });
+        heard
+    }
+}
+
+/// An Ethernet frame (IEEE 802.3) of a kind.
+pub fn frame(to: [u8; 6], from: [u8; 6], kind: u16, content: &[u8]) -> Vec<u8> {
+    [&to[..], &from, &kind.to_be_bytes(), content].concat()
+}
+
+/// Who is on a link, by both addresses.
+#[derive(Clone, Copy)]
+pub struct Station {
+    /// The link's.
+    pub mac: [u8; 6],
+    /// The network's.
+    pub address: Ipv4Addr,
+}
+
+/// "I am `from`" (RFC 826): an answer to somebody who never asked.
+pub fn arp(from: Station, to: Station) -> Vec<u8> {
+    [&[0, 1, 8, 0, 6, 4, 0, 2][..], &from.mac, &from.address.octets(), &to.mac, &to.address.octets()].concat()
+}
+
+/// An IPv4 packet (RFC 791) that says something to nobody's program.
+pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
+    let length = u16::try_from(20 + payload.len()).unwrap_or(u16::MAX).to_be_bytes();
+    let mut packet =
+        [&[0x45, 0, length[0], length[1], 0, 0, 0, 0, 64, EXPERIMENTAL_PROTOCOL, 0, 0][..], &from.octets(), &to.octets()]
+            .concat();
+    let words = packet.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let sum = words.sum::<u32>();
+    let sum = !((sum & 0xffff) + (sum >> 16)) as u16;
+    packet[10..12].copy_from_slice(&sum.to_be_bytes());
+    packet.extend(payload);
+    packet
+}
+
+/// An IPv6 packet (RFC 8200) to everybody on the link with an ICMPv6 message of this kind: 134 advertises a router, 136 a neighbour
+/// (RFC 4861).
+pub fn icmpv6(kind: u8, from: u16) -> Vec<u8> {
+    let mut packet = vec![0x60, 0, 0, 0, 0, 24, 58, 255, 0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    packet.extend(from.to_be_bytes());
+    packet.extend([0xff, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, kind]);
+    packet.extend([0; 23]);
+    packet
+}

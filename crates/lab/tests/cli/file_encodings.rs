@@ -1,0 +1,71 @@
+//! Files as editors and shells on other systems save them.
+
+use lab::{Lab, OUTSIDE, command_line::ok};
+use std::fs;
+
+/// The text with a byte order mark and CRLF, with CR alone, and in UTF-16 of both byte orders.
+fn encodings(text: &str) -> [Vec<u8>; 4] {
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
+    [windows.clone().into(), text.replace('\n', "\r").into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+}
+
+fn write(lab: &Lab, name: &str, bytes: impl AsRef<[u8]>) -> String {
+    let path = lab.files().join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, bytes).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn every_encoding_gives_the_same_result() {
+    let lab = &Lab::with_tiny(1);
+    let (context, socket) = (lab.files().join("context").display().to_string(), lab.socket("s1").display().to_string());
+    write(lab, "context/private", "x");
+    lab.command(&["secret", "key", "passphrase", "-"]).stdin("\u{feff}zwölf lange Wörter \t\r\n").run().assert_code(0);
+    for form in 0..4 {
+        let save = |name: &str, text: &str| write(lab, name, &encodings(text)[form]);
+        save("context/Dockerfile", &format!("FROM tiny\nCOPY . /c\nRUN <<END\necho {form} > /made\nEND\n"));
+        save("context/.dockerignore", "# not for the image\nprivate\n");
+        ok(lab, &format!("build {context} -q -t built"));
+
+        let (env, labels) = (save("env", "# comment\nA=ä\nB=two words\n"), save("labels", "team=web\ntier=1\n"));
+        let (name, script) = (format!("c{form}"), r#"echo "$A|$B|"; cat /made; test ! -e /c/private"#);
+        let out = lab.ok(&["run", "--name", &name, "--env-file", &env, "--label-file", &labels, "built", "sh", "-c", script]);
+        assert_eq!(out.stdout, format!("ä|two words|\n{form}\n"));
+        assert_eq!(lab.json(&["show", &name])["labels"], serde_json::json!({"team": "web", "tier": "1"}));
+
+        ok(lab, &format!("secret key recover {}", save("passphrase", "zwölf lange Wörter\n")));
+
+        let (body, url) = (format!("@{}", save("body", "{\n\"text\": \"grün\"\n}\n")), format!("http://roost/v1/configs/{name}"));
+        lab.exec_on(OUTSIDE, &["curl", "-sSf", "--unix-socket", &socket, "-X", "PUT", "--data-binary", &body, &url])
+            .run()
+            .assert_code(0);
+        assert!(ok(lab, &format!("config show {name}")).stdout.contains("grün"));
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_read_is_refused_with_its_line_and_without_its_content() {
+    let lab = &Lab::with_tiny(1);
+    let env_file = "create --env-file FILE tiny";
+    for (command, bytes, cause) in [
+        (env_file, &b"A=1\nexport B=hunter2\n"[..], "starts with \"export\""),
+        (env_file, b"A=1\nhunter2 and more\n", "white space"),
+        (env_file, b"A=1\nB=hunter2\xe4\n", "not valid UTF-8"),
+        (env_file, b"A=1\nB=hunter2\xef\xbb\xbfC=3\n", "byte order mark"),
+        ("create --label-file FILE tiny", b"a=hunter2\nb\0=\x002\0\n\0", "mixes UTF-8 and UTF-16"),
+        ("get redis --dry-run --settings-from FILE", b"A=1\r\nhunter2\r\n", "KEY=VALUE"),
+        ("config add settings FILE", b"a\nhunter2\xff\n", "UTF-8"),
+    ] {
+        let file = write(lab, "file", bytes);
+        let line = command.replace("FILE", &file);
+        let out = lab.fails(&lab::command_line::words(&line), 2);
+        assert!(out.stderr.contains(&format!("{file}, line 2: ")) && out.stderr.contains(cause), "{out}");
+        assert!(!out.stderr.contains("hunter2"), "{out}");
+    }
+    for line in ["create --env-file /dev/zero tiny", "secret add big /dev/zero", "secret key recover /dev/zero"] {
+        lab::command_line::fails(lab, line, 2, "at most 2 MiB");
+    }
+    assert!(lab.containers().is_empty());
+}

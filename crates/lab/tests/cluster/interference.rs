@@ -1,0 +1,136 @@
+//! What others do to a server while containers run: firewalls, network services, whoever tidies up.
+
+use api::cluster::server::Liveness;
+use lab::{Client, Lab, Netns, OUTSIDE, eventually};
+use std::{net::SocketAddr, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A network that somebody has damaged works again within this time: two seconds, and what a loaded machine adds.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A web server in the foreground.
+const HTTPD: [&str; 6] = ["/bin/httpd", "-f", "-p", "80", "-h", "/www"];
+
+/// What is done to `s2`. Each exits with 0 only if it has had an effect.
+const DAMAGE: [&str; 11] = [
+    "nft flush ruleset",
+    "nft delete table inet roost",
+    "echo 0 >/proc/sys/net/ipv4/ip_forward",
+    "echo 0 >/proc/sys/net/ipv4/conf/eth0/forwarding",
+    "ip link del roost0",
+    "ip link del roost-vx",
+    "ip link set roost0 down",
+    "links=$(ls /sys/class/net | grep '^r[vw]') && for link in $links; do ip link del $link || exit 1; done",
+    "links=$(ls /sys/class/net | grep '^r[vw]') && for link in $links; do ip link set $link nomaster || exit 1; done",
+    "links=$(ls /sys/class/net | grep '^r[vw]') && for link in $links; do ip link set $link down || exit 1; done",
+    "ip route flush dev roost-vx && ip neighbour flush dev roost-vx nud permanent",
+];
+
+#[test]
+fn a_damaged_network_is_repaired() {
+    let lab = Lab::with_tiny(2);
+    for (server, port) in [("s1", "8081:80"), ("s2", "8082:80")] {
+        let name = format!("{server}:on-{server}");
+        lab.ok(&[&["run", "-d", "--health-tcp", "80", "-p", port, &name, "tiny", "--"], &HTTPD[..]].concat());
+    }
+    let before = lab.container("on-s2");
+    let outside = lab.netns(OUTSIDE);
+    let page = |netns: &Netns, to: SocketAddr| netns.run(|| Client::get(to)).is_ok_and(|page| page == "tiny\n");
+    let port_leads_there = || page(&outside, (lab.address("s2"), 8082).into());
+    let inside = |server: &str| lab.container_netns(server, &HTTPD);
+    let (near, far) = ((inside("s1"), lab.container("on-s1").address.unwrap()), (inside("s2"), before.address.unwrap()));
+    for damage in DAMAGE {
+        lab.exec_on("s2", &["sh", "-c", damage]).run().assert_code(0);
+        eventually(REPAIR_TIMEOUT, &format!("the port works after: {damage}"), port_leads_there);
+        eventually(REPAIR_TIMEOUT, &format!("others reach it after: {damage}"), || page(&near.0, (far.1, 80).into()));
+        eventually(REPAIR_TIMEOUT, &format!("it reaches others after: {damage}"), || page(&far.0, (near.1, 80).into()));
+    }
+    let after = lab.container("on-s2");
+    assert_eq!((after.pid, after.restarts, after.started), (before.pid, 0, before.started));
+    // Who was adopted by a new agent is repaired as well.
+    lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
+    eventually(TIMEOUT, "the agent is back", || lab.roost(&["exec", "on-s2", "--", "/bin/true"]).code == 0);
+    lab.exec_on("s2", &["sh", "-c", DAMAGE[7]]).run().assert_code(0);
+    eventually(REPAIR_TIMEOUT, "the port of an adopted container works", port_leads_there);
+}
+
+#[test]
+fn deleting_files_from_run_does_no_harm() {
+    let lab = Lab::with_tiny(2);
+    lab.ok(&["run", "-d", "--stop-timeout", "300ms", "s2:c1", "tiny", "--", "/bin/sleep", "600"]);
+    let before = lab.container("c1");
+    let daemons = || lab.processes("s2").iter().filter(|process| process.is_roost("daemon")).count();
+    // As systemd-tmpfiles does with what is old: sockets in use and mounts stay.
+    let tidy = "find /run/roost -xdev -type f -delete; find /run/roost -xdev -depth -type d -empty -delete; ls /run/roost";
+    lab.exec_on("s2", &["sh", "-c", tidy]).run().assert_code(0);
+    let whole = || {
+        lab.ok(&["exec", "c1", "--", "/bin/true"]);
+        lab.command_on("s2", &["up", "-d"]).run().assert_code(0);
+        let now = lab.container("c1");
+        assert_eq!((now.pid, now.started, now.restarts, daemons()), (before.pid, before.started, 0, 1));
+    };
+    whole();
+    lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
+    eventually(TIMEOUT, "the next agent finds it", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);
+    whole();
+    lab.ok(&["restart", "c1"]);
+    lab.ok(&["rm", "-f", "c1"]);
+    lab.command_on("s2", &["leave"]).run().assert_code(0);
+    eventually(TIMEOUT, "nothing of Roost runs there", || lab.processes("s2").iter().all(|process| !process.is_roost("daemon")));
+}
+
+fn move_to(lab: &Lab, server: &str, address: &str) {
+    let old = lab.address(server);
+    let script = format!(
+        "ip address del {old}/24 dev eth0 && ip address add {address}/24 dev eth0 && ip route replace default via 10.200.0.254"
+    );
+    lab.exec_on(server, &["sh", "-c", &script]).run().assert_code(0);
+    eventually(TIMEOUT, &format!("{server} is known to be at {address}"), || {
+        let mut views = lab.server_views().into_iter();
+        views.any(|view| {
+            view.spec.name.as_str() == server && view.spec.address.to_string() == address && view.liveness == Liveness::Alive
+        })
+    });
+}
+
+#[test]
+fn a_server_whose_address_changes_stays_in_its_cluster() {
+    let lab = Lab::with_tiny(2);
+    for server in ["s1", "s2"] {
+        lab.ok(&[&["run", "-d", "-p", "8080:80", &format!("{server}:on-{server}"), "tiny"], &HTTPD[..]].concat());
+    }
+    let before = lab.container("on-s2");
+    let near = lab.container_netns("s1", &HTTPD);
+    move_to(&lab, "s2", "10.200.0.77");
+    lab.ok(&["exec", "on-s2", "--", "/bin/true"]);
+    let outside = lab.netns(OUTSIDE);
+    let page = |netns: &Netns, to: SocketAddr| netns.run(|| Client::get(to)).is_ok_and(|page| page == "tiny\n");
+    eventually(TIMEOUT, "other containers reach it", || page(&near, (before.address.unwrap(), 80).into()));
+    eventually(TIMEOUT, "clients reach it", || page(&outside, "10.200.0.77:8080".parse().unwrap()));
+    lab.ok(&[&["run", "-d", "s2:new", "tiny"], &HTTPD[..]].concat());
+    // The manager as well: it calls the others, which look for it where it was.
+    move_to(&lab, "s1", "10.200.0.78");
+    eventually(TIMEOUT, "s2 follows its manager", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
+    eventually(TIMEOUT, "root on s2 finds it", || lab.command_on("s2", &["server", "list"]).run().code == 0);
+    lab.ok(&[&["run", "-d", "s2:newer", "tiny"], &HTTPD[..]].concat());
+    eventually(TIMEOUT, "containers reach each other", || page(&near, (before.address.unwrap(), 80).into()));
+    assert_eq!(lab.container("on-s2").pid, before.pid);
+}
+
+/// A laptop, say, that is carried elsewhere.
+#[test]
+fn a_single_server_cluster_survives_an_address_change() {
+    let lab = Lab::with_tiny(1);
+    lab.ok(&[&["run", "-d", "-p", "8080:80", "web", "tiny"], &HTTPD[..]].concat());
+    let before = lab.container("web");
+    move_to(&lab, "s1", "10.200.0.77");
+    lab.ok(&["run", "-d", "new", "tiny", "--", "/bin/sleep", "600"]);
+    let page = lab.netns(OUTSIDE).run(|| Client::get("10.200.0.77:8080".parse().unwrap()));
+    assert_eq!((page.unwrap(), lab.container("web").pid), ("tiny\n".to_owned(), before.pid));
+    assert!(lab.ok(&["token", "create"]).stdout.contains("roost-1-"));
+    // Without any network at all as well.
+    lab.exec_on("s1", &["ip", "link", "set", "eth0", "down"]).run().assert_code(0);
+    std::thread::sleep(Duration::from_secs(4));
+    lab.ok(&["run", "-d", "newer", "tiny", "--", "/bin/sleep", "600"]);
+}

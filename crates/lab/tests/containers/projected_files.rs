@@ -1,0 +1,240 @@
+//! Configs and secrets: files that containers are given, and what happens when they change.
+
+use lab::{
+    Lab,
+    command_line::{fails, ok},
+    eventually, is_long,
+};
+use serde_json::Value;
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Says what it reads at its start and whenever it is told.
+const PRINT_CONFIG: &str = "trap 'cat /etc/app.conf' HUP; cat /etc/app.conf; while :; do sleep 600 & wait $!; done";
+/// In no other text on this machine.
+const CANARY: &str = "canary-8f1d6c2b9e";
+
+fn run_with_stdin(lab: &Lab, words: &[&str], text: &str) {
+    lab.command(words).stdin(text).run().assert_code(0);
+}
+
+fn last_line(lab: &Lab, instance: &str) -> String {
+    lab.ok(&["logs", "--tail", "1", instance]).text().to_owned()
+}
+
+#[test]
+fn a_changed_config_reaches_and_signals_every_instance() {
+    let lab = Lab::with_tiny(3);
+    let count = if is_long() { 50 } else { 9 };
+    run_with_stdin(&lab, &["config", "add", "app"], "one\n");
+    let job =
+        ["addjob", "tiny", &count.to_string(), "--name", "web", "--config", "app:/etc/app.conf", "--on-change", "signal:HUP"];
+    lab.ok(&[&job[..], &["--", "/bin/sh", "-c", PRINT_CONFIG]].concat());
+    let processes = || -> BTreeMap<String, Option<u32>> {
+        lab.containers().into_iter().map(|instance| (instance.name, instance.pid)).collect()
+    };
+    let before = processes();
+    assert_eq!(before.len(), count);
+    let all_say = |text: &str| before.keys().all(|instance| last_line(&lab, instance) == text);
+    eventually(TIMEOUT, "all have the first text", || all_say("one"));
+    run_with_stdin(&lab, &["config", "set", "app", "-"], "two\n");
+    eventually(TIMEOUT, "all have the second text", || all_say("two"));
+    assert_eq!(processes(), before, "nobody was started again");
+    // One that comes later has it from the start.
+    lab.ok(&["scalejob", "web", "+1"]);
+    eventually(TIMEOUT, "the new one has it too", || last_line(&lab, &format!("web/{}", count + 1)) == "two");
+    // While a manager or an agent is away nothing is lost.
+    lab.sandbox(&["cut", "s3"]).run().assert_code(0);
+    run_with_stdin(&lab, &["config", "set", "app"], "three\n");
+    lab.sandbox(&["heal", "s3"]).run().assert_code(0);
+    eventually(TIMEOUT, "all have the third text", || all_say("three"));
+    let used = lab.json(&["config", "show", "app"]);
+    assert_eq!((&used["generation"], &used["used_by"][0], &used["spec"]["text"]), (&3.into(), &"web".into(), &"three\n".into()));
+    let events = lab.ok(&["events"]).stdout;
+    assert!(events.contains("app") && events.contains("changed"), "{events}");
+}
+
+#[test]
+fn a_change_runs_a_command_or_restarts_the_container() {
+    let lab = Lab::with_tiny(1);
+    run_with_stdin(&lab, &["config", "add", "app"], "one\n");
+    let run = |name: &str, flags: &[&str]| {
+        let words =
+            [&["run", "-d", "--name", name, "--config", "source=app,target=/etc/app.conf,mode=0400"], flags, &["tiny"]].concat();
+        lab.ok(&[&words[..], &["/bin/sh", "-c", "cat /etc/app.conf; exec sleep 600"]].concat());
+    };
+    run("command", &["--on-change", "exec:dd if=/etc/app.conf of=/srv/copy"]);
+    run("restart", &["--on-change", "restart"]);
+    run("nothing", &[]);
+    run("read-only", &["--read-only", "--tmpfs", "/srv", "--on-change", "exec:/bin/sh /etc/app.conf"]);
+    let pids = || ["command", "restart", "nothing"].map(|name| lab.container(name).pid);
+    let before = pids();
+    run_with_stdin(&lab, &["config", "set", "app"], "echo two > /srv/ran\n");
+    eventually(TIMEOUT, "the command", || lab.roost(&["exec", "command", "cat", "/srv/copy"]).text() == "echo two > /srv/ran");
+    eventually(TIMEOUT, "the start", || lab.container("restart").pid.is_some_and(|pid| Some(pid) != before[1]));
+    eventually(TIMEOUT, "what it said", || last_line(&lab, "restart") == "echo two > /srv/ran");
+    eventually(TIMEOUT, "a program from a config", || lab.roost(&["exec", "read-only", "cat", "/srv/ran"]).text() == "two");
+    assert_eq!(lab.ok(&["exec", "nothing", "cat", "/etc/app.conf"]).text(), "echo two > /srv/ran");
+    let after = pids();
+    assert_eq!((after[0], after[2]), (before[0], before[2]));
+    assert!(lab.ok(&["exec", "nothing", "ls", "-l", "/etc/app.conf"]).stdout.starts_with("-r--------"));
+    lab.command(&["exec", "nothing", "/bin/sh", "-c", "echo x > /etc/app.conf"]).run().assert_code(1);
+    lab.ok(&["rm", "-f", "read-only"]);
+    // A command that fails is said, and tried again until it works.
+    lab.ok(&[
+        "run",
+        "-d",
+        "--name",
+        "picky",
+        "--config",
+        "app:/x",
+        "--on-change",
+        "exec:grep -q good /x",
+        "tiny",
+        "sleep",
+        "600",
+    ]);
+    let said = lab.command(&["config", "set", "app"]).stdin("bad").run().assert_code(1);
+    assert!(said.stderr.contains("picky: container main has new files, and could not be told"), "{said}");
+    fails(&lab, "config rollback app", 1, "picky");
+    let message = || lab.container("picky").message.unwrap_or_default();
+    eventually(TIMEOUT, "its failure", || message().contains("could not be told: command grep exited with code 1"));
+    run_with_stdin(&lab, &["config", "set", "app"], "good");
+    eventually(TIMEOUT, "its success", || message().is_empty());
+}
+
+#[test]
+fn instances_restart_one_by_one_and_a_bad_config_stops_the_rollout() {
+    let lab = &Lab::with_tiny(2);
+    run_with_stdin(lab, &["config", "add", "app"], "good one\n");
+    let flags = "addjob tiny 3 --name web --config app --on-change restart --stop-timeout 100ms --health-interval 200ms";
+    let check = ["--health-cmd", "grep -q good /app", "--", "/bin/sh", "-c", "! grep -q fatal /app && exec sleep 600"];
+    lab.ok(&[&lab::command_line::words(flags)[..], &check].concat());
+    let saying =
+        |text: &str| (1..=3).filter(|slot| lab.roost(&["exec", &format!("web/{slot}"), "cat", "/app"]).text() == text).count();
+    run_with_stdin(lab, &["config", "set", "app"], "bad\n");
+    eventually(TIMEOUT, "one has it", || saying("bad") == 1);
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(saying("good one"), 2);
+    assert_eq!(
+        lab.containers().iter().filter(|one| one.message.as_ref().is_some_and(|why| why.contains("old files"))).count(),
+        2
+    );
+    run_with_stdin(lab, &["config", "set", "app"], "good two\n");
+    eventually(TIMEOUT * 2, "all have the next", || saying("good two") == 3 && lab.job("web").healthy == 3);
+    run_with_stdin(lab, &["config", "set", "app"], "fatal\n");
+    eventually(TIMEOUT * 2, "the first is given up", || lab.ok(&["events"]).stdout.contains("given up"));
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(saying("good two"), 2, "a slot that waits for its replacement keeps its turn");
+}
+
+/// Files below a folder that hold a text.
+fn find_files_containing(folder: &Path, text: &[u8], found: &mut Vec<String>) {
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() => find_files_containing(&entry.path(), text, found),
+            Ok(kind) if kind.is_file() => {
+                let bytes = std::fs::read(entry.path()).unwrap_or_default();
+                if bytes.windows(text.len()).any(|window| window == text) {
+                    found.push(entry.path().display().to_string());
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn assert_secret_not_leaked(lab: &Lab) {
+    let base64 = lab.exec_on("s1", &["sh", "-c", &format!("printf %s {CANARY} | base64")]).run().assert_code(0);
+    for text in [CANARY, base64.text().trim_end_matches('=')] {
+        let mut found = Vec::new();
+        lab.servers().iter().for_each(|server| find_files_containing(&lab.server_dir(server), text.as_bytes(), &mut found));
+        assert!(found.is_empty(), "{text} is in {found:?}");
+        for process in lab.servers().iter().flat_map(|server| lab.processes(server)) {
+            let own = |file: &str| std::fs::read(format!("/proc/{}/{file}", process.pid)).unwrap_or_default();
+            let seen = [own("environ"), own("cmdline")].concat();
+            assert!(!String::from_utf8_lossy(&seen).contains(text), "{text} is seen with process {}", process.pid);
+        }
+        for words in
+            [&["secret", "list", "-o", "json"][..], &["secret", "show", "db"], &["inspect", "web/1"], &["events", "-o", "json"]]
+        {
+            assert!(!lab.ok(words).stdout.contains(text), "{words:?}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_is_visible_only_to_its_containers() {
+    let lab = Lab::with_tiny(2);
+    run_with_stdin(&lab, &["secret", "add", "db"], CANARY);
+    lab.ok(&["addjob", "tiny", "2", "--name", "web", "-r", "1", "--secret", "db", "--", "/bin/sleep", "600"]);
+    lab.ok(&["run", "-d", "--name", "whole", "--type", "system", "--secret", "db:/etc/secrets/db", "tiny", "/bin/sleep", "600"]);
+    let reads = |name: &str, file: &str| lab.roost(&["exec", name, "cat", file]).stdout;
+    assert_eq!((reads("web/1", "/run/secrets/db"), reads("web/2", "/run/secrets/db")), (CANARY.to_owned(), CANARY.to_owned()));
+    assert_eq!(reads("whole", "/etc/secrets/db"), CANARY);
+    assert_secret_not_leaked(&lab);
+    // A server that comes up again without its manager has all it needs.
+    let away = lab.instances_on("web", "s2")[0].name.clone();
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "its secret is there again", || reads(&away, "/run/secrets/db") == CANARY);
+    let changed = format!("{CANARY}-2");
+    run_with_stdin(&lab, &["secret", "set", "db"], &changed);
+    eventually(TIMEOUT, "the other value", || reads("web/1", "/run/secrets/db") == changed);
+    assert_secret_not_leaked(&lab);
+}
+
+#[test]
+fn wrong_input_is_one_sentence_and_changes_nothing() {
+    let lab = Lab::with_tiny(1);
+    run_with_stdin(&lab, &["config", "add", "app"], "one\n");
+    run_with_stdin(&lab, &["secret", "add", "db"], "x");
+    lab.ok(&["run", "-d", "--name", "c1", "--config", "app", "--secret", "db", "tiny", "sleep", "600"]);
+    let sentence = |words: &[&str], code: i32| lab.command(words).stdin("two\n").run().assert_code(code).stderr;
+    for (words, code, said) in [
+        (&["config", "add", "app"][..], 4, "there is a config app already"),
+        (&["config", "set", "other"], 3, "no config other"),
+        (&["config", "show", "other"], 3, "these exist: app"),
+        (&["config", "delete", "app"], 4, "config app is used by c1"),
+        (&["secret", "delete", "db", "none"], 4, "secret db is used by c1"),
+        (&["config", "add", "Nginx!"], 2, "Nginx!"),
+        (&["config", "add", "x", "/nowhere"], 3, "there is no /nowhere on this machine"),
+        (&["run", "-d", "--name", "c2", "--config", "none", "tiny"], 3, "no config none"),
+        (&["run", "-d", "--name", "c2", "--config", "app:/a/../b", "tiny", "sleep", "1"], 2, "is no place for a file"),
+        (&["run", "-d", "--name", "c2", "--config", "app:/a", "--secret", "db:/a", "tiny", "sleep", "1"], 2, "/a"),
+        (&["run", "-d", "--name", "c2", "--config", "app:/a", "--on-change", "signal:NO", "tiny"], 2, "cannot be told"),
+        (
+            &["run", "-d", "--name", "c2", "--on-change", "restart", "tiny", "sleep", "1"],
+            2,
+            "nothing that it is given can change",
+        ),
+    ] {
+        let stderr = sentence(words, code);
+        assert!(stderr.contains(said), "{words:?}: {stderr}");
+    }
+    assert_eq!(lab.containers().len(), 1);
+    let app: Value = lab.json(&["config", "show", "app"]);
+    assert_eq!((&app["generation"], &app["spec"]["text"]), (&1.into(), &"one\n".into()));
+    let tried = lab.command(&["config", "set", "app", "--dry-run"]).stdin("two\n").run().assert_code(2);
+    assert_eq!(tried.text(), "change config app", "{tried}");
+    lab.ok(&["rm", "-f", "c1"]);
+    lab.ok(&["config", "delete", "app"]);
+    lab.ok(&["secret", "delete", "db"]);
+    assert_eq!(lab.ok(&["listconfigs", "-q"]).stdout, "");
+}
+
+#[test]
+fn an_upgrade_changes_the_files_and_limits_that_it_names_and_keeps_the_others() {
+    let lab = &Lab::with_tiny(1);
+    for name in ["old", "new", "kept"] {
+        run_with_stdin(lab, &["secret", "add", name], name);
+    }
+    ok(lab, "addjob tiny 1 --name web --secret old --secret kept --cpu 0.5 --cpu-shares 77 --stop-timeout 0 -- /bin/sleep 600");
+    fails(lab, "upgradejob web --secret-add none", 3, "no secret none");
+    fails(lab, "upgradejob web --config-rm old", 3, "job web has no config old");
+    ok(lab, "upgradejob web --secret-rm old --secret-add new --memory 64M --monitor 0");
+    assert_eq!(ok(lab, "exec web/1 ls /run/secrets").stdout, "kept\nnew\n");
+    let limits = "inspect -f {{.HostConfig.Memory}},{{.HostConfig.NanoCpus}},{{.HostConfig.CpuShares}} web/1";
+    assert_eq!(ok(lab, limits).text(), "67108864,500000000,77");
+}

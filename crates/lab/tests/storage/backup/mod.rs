@@ -1,0 +1,103 @@
+//! Backups, with Debian's restic.
+
+mod cluster;
+mod configs_and_secrets;
+mod containers;
+mod files;
+mod jobs;
+mod long;
+mod retention;
+mod volumes;
+
+use crate::{TIMEOUT, ok, script, words};
+use api::backup::{BackupView, Point};
+use lab::{Lab, OUTSIDE, Output, eventually};
+use std::fs;
+
+const PASSPHRASE: &str = "correct horse battery";
+
+fn file(lab: &Lab, name: &str) -> String {
+    lab.files().join(name).display().to_string()
+}
+
+/// Runs a script on a server, in the lab's folder.
+#[track_caller]
+fn sh(lab: &Lab, server: &str, script: &str) -> Output {
+    lab.exec_on(server, &["sh", "-ec", &format!("cd \"$0\"\n{script}"), &file(lab, "")])
+        .timeout(TIMEOUT * 20)
+        .run()
+        .assert_code(0)
+}
+
+/// A repository's location, followed by the flag for its passphrase.
+fn with_passphrase(lab: &Lab, location: &str) -> String {
+    fs::write(file(lab, "passphrase"), PASSPHRASE).unwrap();
+    format!("{location} --passphrase-file {}", file(lab, "passphrase"))
+}
+
+/// An empty repository whose key has the least scrypt cost. With restic's own, every call would spend half a second on the key.
+fn repository(lab: &Lab) -> String {
+    sh(lab, OUTSIDE, concat!("cp -r ", env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository ."));
+    with_passphrase(lab, &file(lab, "repository"))
+}
+
+/// restic alone, on that repository.
+const RESTIC: &str = "restic --no-cache --quiet -r repository -p passphrase";
+
+fn backup_view(lab: &Lab, name: &str) -> BackupView {
+    let all: Vec<BackupView> = serde_json::from_str(&lab.roost(&words("backup list -o json")).stdout).unwrap();
+    all.into_iter().find(|view| view.name.as_str() == name).unwrap()
+}
+
+fn restore_points(lab: &Lab, name: &str) -> Vec<Point> {
+    lab.get(&["backup", "points", name])
+}
+
+/// Starts a container that writes nothing by itself, and runs a script in it.
+fn run_idle(lab: &Lab, name: &str, flags: &str, then: &str) {
+    ok(lab, &format!("run -d --stop-timeout 0 --name {name} {flags} tiny /bin/sleep 3000"));
+    script(lab, &format!("exec {name}"), then);
+}
+
+fn wait_for_volumes(lab: &Lab, count: usize) {
+    eventually(TIMEOUT, "the volumes are reported", || lab.json(&words("volume list")).as_array().unwrap().len() >= count);
+}
+
+#[track_caller]
+fn assert_no_leftovers(lab: &Lab, server: &str) {
+    let scratch = lab.server_dir(server).join("lib/agent/backups");
+    eventually(TIMEOUT, "no scratch directory, worker or throw-away container", || {
+        let works =
+            lab.processes(server).iter().any(|one| one.argv.iter().any(|word| word == "backup-worker" || word == "restic"));
+        !works && fs::read_dir(&scratch).unwrap().count() == 0 && !ok(lab, "ls").stdout.contains("proof-")
+    });
+}
+
+/// Runs a line that must exit with 0 and say all of these. Returns what it said.
+#[track_caller]
+fn assert_prints(lab: &Lab, line: &str, phrases: &[&str]) -> String {
+    let out = ok(lab, line);
+    assert!(phrases.iter().all(|phrase| out.stderr.contains(phrase)), "{phrases:?}\n{out}");
+    out.stderr
+}
+
+/// Runs each line until it succeeds. A volume or config is in use for a moment after its container was removed.
+#[track_caller]
+fn retry_until_ok(lab: &Lab, lines: &[&str]) {
+    for line in lines {
+        eventually(TIMEOUT, line, || lab.roost(&words(line)).code == 0);
+    }
+}
+
+/// Runs `config add`, `secret set` or the like with a value.
+#[track_caller]
+fn set_value(lab: &Lab, line: &str, value: &str) {
+    lab.command(&words(&format!("{line} -"))).stdin(value).run().assert_code(0);
+}
+
+#[track_caller]
+fn wait_for_content(lab: &Lab, instance: &str, files: &str, text: &str) {
+    eventually(TIMEOUT, &format!("{instance} has {text}"), || {
+        lab.roost(&words(&format!("exec {instance} cat {files}"))).stdout == text
+    });
+}

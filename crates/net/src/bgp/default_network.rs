@@ -1,0 +1,61 @@
+//! BGP for the cluster's first network. Pure.
+//!
+//! It works as the type `routed` does, but BIRD fills the routing table for packets between containers. The main table keeps its routes
+//! through the tunnel. They carry clients' packets, and everything for a server that has no BGP route.
+
+use crate::links::routing::DIRECT_TABLE;
+use api::network::dataplane::{Dataplane, Segment, Uplink};
+use ipnet::Ipv4Net;
+
+/// The first network in the form that further networks have, if it has the type `bgp`.
+pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
+    let beyond = Uplink::Announced(dataplane.speaker.clone()?);
+    Some(Segment {
+        number: 0,
+        range: dataplane.range,
+        subnet: dataplane.bridge.subnet,
+        mtu: None,
+        ipv6: None,
+        beyond,
+        crossings: Vec::new(),
+    })
+}
+
+/// BIRD's filters for the main table, and the protocols that put routes of the first network's `range` into their own table.
+pub fn kernel(range: Option<Ipv4Net>, metric: u32) -> (String, String) {
+    let Some(range) = range.map(|range| range.trunc()) else {
+        return ("import all; export where source = RTS_BGP;".to_owned(), String::new());
+    };
+    let main = format!("import where net !~ [ {range}+ ]; export where source = RTS_BGP && net !~ [ {range}+ ];");
+    // The address of a server's tunnel is a /32 in its subnet, and needs no route of its own.
+    let direct = format!(
+        "ipv4 table containers;
+protocol pipe to_containers {{
+  table master4;
+  peer table containers;
+  import none;
+  export where source = RTS_BGP && net ~ [ {range}+ ] && net.len < 32;
+}}
+protocol kernel of_containers {{
+  kernel table {DIRECT_TABLE};
+  scan time 5;
+  metric {metric};
+  graceful restart on;
+  ipv4 {{ table containers; import none; export where dest != RTD_UNREACHABLE; }};
+}}
+"
+    );
+    (main, direct)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn routes_of_the_first_network_stay_out_of_the_main_table() {
+        let (main, direct) = kernel("10.0.0.0/16".parse().ok(), 7);
+        assert_eq!(main.matches("net !~ [ 10.0.0.0/16+ ]").count(), 2, "neither learnt nor written");
+        assert!(direct.contains("kernel table 9999;") && kernel(None, 7).1.is_empty());
+    }
+}

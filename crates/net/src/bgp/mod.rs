@@ -1,0 +1,186 @@
+//! Routes that servers tell each other, and routers outside: what BIRD is told follows from the server's parts of such networks.
+
+pub mod bird;
+mod default_network;
+
+use crate::{KernelNetwork, State, error::Result, kernel::netlink::Request, optional_feature::FeatureActions};
+use api::network::dataplane::{BgpSpeaker, Dataplane, Segment, Uplink};
+use ipnet::Ipv4Net;
+use rtnetlink::packet_route::{
+    AddressFamily, RouteNetlinkMessage,
+    route::{RouteAttribute, RouteMessage, RouteProtocol},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    net::Ipv4Addr,
+};
+
+/// What holds for all sessions. A server that was cut off is given up after nine seconds; one whose BIRD begins anew keeps its routes
+/// (RFC 4724).
+const SESSION_OPTIONS: &str = "  hold time 9;
+  keepalive time 3;
+  connect delay time 1;
+  connect retry time 2;
+  error wait time 1, 8;
+  graceful restart on;
+";
+
+/// By this the routes that our BIRD puts into the kernel are told from those of another one ("RS").
+const METRIC: u32 = 0x5253;
+
+impl KernelNetwork {
+    /// Has the routes of this server told, or ends that.
+    pub(crate) fn apply_bgp(&self, state: &mut State, dataplane: &Dataplane) -> usize {
+        let config = config(default_network::segment(dataplane).iter().chain(&dataplane.segments), dataplane.range);
+        let config = config.map(|ipv4| ipv4 + &crate::ipv6::bgp::config(&dataplane.segments, SESSION_OPTIONS, METRIC));
+        let actions =
+            FeatureActions { ensure: || self.bird.ensure(config.as_deref().unwrap_or_default()), remove: || self.stop_bgp() };
+        state.bgp.reconcile("networks of the type bgp", config.is_some(), actions)
+    }
+
+    /// Ends BIRD, and removes the routes that it has left: one that was started lately may not know yet which are its own.
+    pub(crate) fn stop_bgp(&self) -> Result<usize> {
+        let changes = self.bird.stop()?;
+        if changes > 0 {
+            for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+                let left = self.netlink.dump("list routes", RouteNetlinkMessage::GetRoute(bird_routes_query(family)))?;
+                self.netlink.batch(left.into_iter().filter_map(removal_request).collect())?;
+            }
+        }
+        Ok(changes)
+    }
+}
+
+fn bird_routes_query(family: AddressFamily) -> RouteMessage {
+    let mut ask = RouteMessage::default();
+    ask.header.address_family = family;
+    ask.header.protocol = RouteProtocol::Bird;
+    ask
+}
+
+/// Removes a route if our BIRD has made it.
+fn removal_request(route: RouteNetlinkMessage) -> Option<Request> {
+    let RouteNetlinkMessage::NewRoute(route) = route else { return None };
+    let is_ours = route.header.protocol == RouteProtocol::Bird && route.attributes.contains(&RouteAttribute::Priority(METRIC));
+    let message = RouteNetlinkMessage::DelRoute(route);
+    is_ours.then(|| Request { what: "remove a route of bird".to_owned(), message, flags: 0, ignored_errnos: &[libc::ESRCH] })
+}
+
+/// What BIRD is told; None if no network needs it. `cluster` is where no route of others may lead.
+fn config<'a>(segments: impl IntoIterator<Item = &'a Segment>, cluster: Ipv4Net) -> Option<String> {
+    let speakers = segments.into_iter().filter_map(|segment| match &segment.beyond {
+        Uplink::Announced(speaker) => Some((segment, speaker)),
+        _ => None,
+    });
+    let speakers: Vec<(&Segment, &BgpSpeaker)> = speakers.collect();
+    let BgpSpeaker { address, number, .. } = speakers.first()?.1;
+    let ranges: Vec<String> = speakers.iter().map(|(segment, _)| format!("{}+", segment.range.trunc())).collect();
+    let ranges = ranges.join(", ");
+    let (main, direct) =
+        default_network::kernel(speakers.iter().any(|(segment, _)| segment.range == cluster).then_some(cluster), METRIC);
+    let mut out = format!(
+        "router id {address};
+log \"bird.log\" 1000000 \"bird.log.old\" {{ warning, error, auth, fatal, bug }};
+graceful restart wait 10;
+protocol device {{ scan time 2; }}
+protocol direct {{ ipv4; }}
+protocol kernel {{
+  scan time 5;
+  learn;
+  metric {METRIC};
+  graceful restart on;
+  ipv4 {{ {main} }};
+}}
+{direct}template bgp servers {{
+  local {address} as {number};
+{SESSION_OPTIONS}  ipv4 {{ import where net ~ [ {ranges} ]; export where net ~ [ {ranges} ]; }};
+}}
+"
+    );
+    for (other, is_reflected) in servers(&speakers) {
+        let reflected = if is_reflected { "  rr client;\n" } else { "" };
+        let name = name(other);
+        let _ = writeln!(out, "protocol bgp server_{name} from servers {{\n  neighbor {other} as {number};\n{reflected}}}");
+    }
+    for (router, networks) in routers(&speakers) {
+        let (name, parts) = (name(router.address), networks.join(", "));
+        let _ = writeln!(
+            out,
+            "protocol bgp router_{name} {{
+  local {address} as {number};
+  neighbor {} as {};
+{SESSION_OPTIONS}  ipv4 {{
+    import where net.len > 0 && net !~ [ {ranges}, {}+ ];
+    export where net ~ [ {parts} ];
+    next hop self;
+  }};
+}}",
+            router.address,
+            router.number,
+            cluster.trunc()
+        );
+    }
+    Some(out)
+}
+
+/// Sessions keep their names, so that one that comes or goes ends no other.
+fn name(address: Ipv4Addr) -> String {
+    address.to_string().replace('.', "_")
+}
+
+/// With one server there is one session, whatever the number of networks.
+fn servers(speakers: &[(&Segment, &BgpSpeaker)]) -> BTreeMap<Ipv4Addr, bool> {
+    let mut servers = BTreeMap::new();
+    for (other, is_reflected) in speakers.iter().flat_map(|(_, speaker)| &speaker.servers) {
+        *servers.entry(*other).or_default() |= is_reflected;
+    }
+    servers
+}
+
+/// Each router, and the parts on this server of the networks that it is told of.
+fn routers(speakers: &[(&Segment, &BgpSpeaker)]) -> BTreeMap<api::resource::network::Router, Vec<String>> {
+    let mut routers: BTreeMap<_, BTreeSet<Ipv4Net>> = BTreeMap::new();
+    for (segment, speaker) in speakers {
+        for router in &speaker.routers {
+            routers.entry(*router).or_default().insert(segment.subnet.trunc());
+        }
+    }
+    routers.into_iter().map(|(router, parts)| (router, parts.iter().map(Ipv4Net::to_string).collect())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn segment(number: u32, servers: &[(u8, bool)], routers: &[&str]) -> Segment {
+        let speaker = BgpSpeaker {
+            address: [192, 168, 0, 1].into(),
+            number: 64_512,
+            servers: servers.iter().map(|(server, reflected)| ([192, 168, 0, *server].into(), *reflected)).collect(),
+            routers: routers.iter().map(|router| router.parse().unwrap()).collect(),
+        };
+        let net = |text: String| text.parse().unwrap();
+        Segment {
+            number,
+            range: net(format!("10.{number}.0.0/16")),
+            subnet: net(format!("10.{number}.1.0/24")),
+            ipv6: None,
+            mtu: None,
+            beyond: Uplink::Announced(speaker),
+            crossings: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn each_neighbour_is_configured_once() {
+        let segments = [segment(7, &[(2, false), (3, true)], &["192.168.0.254:65001"]), segment(8, &[(2, false)], &[])];
+        insta::assert_snapshot!(config(&segments, "10.70.0.0/16".parse().unwrap()).unwrap());
+    }
+
+    #[test]
+    fn without_such_a_network_there_is_none() {
+        let other = Segment { beyond: Uplink::Nowhere, ..segment(7, &[], &[]) };
+        assert_eq!(config(&[other], "10.70.0.0/16".parse().unwrap()), None);
+    }
+}

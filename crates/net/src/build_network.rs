@@ -1,0 +1,217 @@
+//! Networks for programs that need the world and that nobody needs to reach: commands of builds. Each is a namespace with a pair of
+//! links of its own; constant rules of the table hide its address behind the server's.
+//!
+//! They are numbered by slots, and what a slot is called and which addresses it has follows from its number.
+
+use crate::{
+    KernelNetwork,
+    error::{Error, Result},
+    identifiers::{BUILD_PREFIX, address_mac},
+    kernel::{
+        netlink::{Netlink, Request},
+        requests::{Change, address_request, default_route_request, link_request, new_link, remove_link_request, set_up_flag},
+    },
+    links::repairs::without_ipv6,
+    pods::namespace::{self, Namespace},
+};
+use api::InstanceId;
+use base::sync::IgnorePoison as _;
+use driver::{BuildNetworkDriver, build::BuildNamespace};
+use rtnetlink::{
+    packet_core::{NLM_F_CREATE, NLM_F_EXCL},
+    packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkMessage},
+};
+use std::{collections::BTreeMap, fs, io, net::Ipv4Addr, os::fd::AsRawFd as _, path::PathBuf, sync::Mutex};
+
+/// The first address of their range.
+const FIRST_ADDRESS: u32 = u32::from_be_bytes([169, 254, 192, 0]);
+/// Each has four addresses: both ends, and two that name the net.
+const ADDRESSES_PER_SLOT: u32 = 4;
+const PREFIX_LENGTH: u8 = 30;
+/// As many as the range has room for.
+const MAX_SLOTS: u32 = 4096 / ADDRESSES_PER_SLOT;
+const BUILD_INTERFACE: &str = "eth0";
+const LOOPBACK: u32 = 1;
+/// Ethernet's usual MTU (RFC 894), when the bridge is not there to go by.
+const DEFAULT_MTU: u32 = 1500;
+
+/// Which slot is whose.
+#[derive(Default)]
+pub struct Slots(Mutex<BTreeMap<u32, InstanceId>>);
+
+impl Slots {
+    fn allocate(&self, id: InstanceId) -> Result<u32> {
+        let mut taken = self.0.lock().ignore_poison();
+        let free = (0..MAX_SLOTS).find(|slot| !taken.contains_key(slot));
+        let slot =
+            free.ok_or_else(|| Error::kernel("find a free network for a build", io::Error::from_raw_os_error(libc::EBUSY)))?;
+        taken.insert(slot, id);
+        Ok(slot)
+    }
+
+    fn find(&self, id: InstanceId) -> Option<u32> {
+        let taken = self.0.lock().ignore_poison();
+        taken.iter().find(|(_, owner)| **owner == id).map(|(slot, _)| *slot)
+    }
+
+    fn free(&self, slot: u32) {
+        self.0.lock().ignore_poison().remove(&slot);
+    }
+}
+
+fn outside_address(slot: u32) -> Ipv4Addr {
+    Ipv4Addr::from(FIRST_ADDRESS + slot * ADDRESSES_PER_SLOT + 1)
+}
+
+fn inside_address(slot: u32) -> Ipv4Addr {
+    Ipv4Addr::from(FIRST_ADDRESS + slot * ADDRESSES_PER_SLOT + 2)
+}
+
+fn link_name(slot: u32) -> String {
+    format!("{BUILD_PREFIX}{slot}")
+}
+
+/// The slot a link belongs to.
+fn parse_slot(name: &str) -> Option<u32> {
+    let slot = name.strip_prefix(BUILD_PREFIX)?.parse().ok()?;
+    (slot < MAX_SLOTS && link_name(slot) == name).then_some(slot)
+}
+
+impl KernelNetwork {
+    /// Beside the pods' directory: what is in that is pods.
+    fn slot_path(&self, slot: u32) -> PathBuf {
+        self.options.netns_dir.with_file_name("ways").join(slot.to_string())
+    }
+
+    fn open_slot(&self, slot: u32, connected: bool) -> Result<BuildNamespace> {
+        self.close_slot(slot)?;
+        let path = self.slot_path(slot);
+        let namespace = namespace::ensure(&path, &self.parent_ns)?;
+        namespace.netlink.batch(vec![set_up_request("lo", LOOPBACK)])?;
+        if connected {
+            self.connect(slot, &namespace)?;
+        }
+        let own = if connected { [inside_address(slot), outside_address(slot)] } else { [Ipv4Addr::LOCALHOST; 2] };
+        let [address, server] = own;
+        Ok(BuildNamespace { path, address, server })
+    }
+
+    fn connect(&self, slot: u32, namespace: &Namespace) -> Result<()> {
+        let mtu = self.state().mtu.unwrap_or(DEFAULT_MTU);
+        self.netlink.batch(vec![veth_request(slot, namespace, mtu)])?;
+        let (outside, inside) = (index(&self.netlink, &link_name(slot))?, index(&namespace.netlink, BUILD_INTERFACE)?);
+        self.netlink.batch(vec![
+            without_ipv6(&link_name(slot), outside),
+            set_up_request(&link_name(slot), outside),
+            address_request(Change::Add, outside, outside_address(slot), PREFIX_LENGTH),
+        ])?;
+        namespace.netlink.batch(vec![
+            without_ipv6(BUILD_INTERFACE, inside),
+            set_up_request(BUILD_INTERFACE, inside),
+            address_request(Change::Add, inside, inside_address(slot), PREFIX_LENGTH),
+            default_route_request(inside, outside_address(slot)),
+        ])
+    }
+
+    fn close_slot(&self, slot: u32) -> Result<()> {
+        self.netlink.batch(vec![remove_link_request(&link_name(slot))])?;
+        namespace::remove(&self.slot_path(slot))
+    }
+
+    /// Removes every way there is, also such as a former process made.
+    pub(crate) fn clear_build_networks(&self) -> Result<()> {
+        let links = self.netlink.links()?;
+        let mut slots: Vec<u32> = links.iter().filter_map(|link| parse_slot(&link.name)).collect();
+        if let Some(files) = self.slot_path(0).parent().and_then(|directory| fs::read_dir(directory).ok()) {
+            slots.extend(files.flatten().filter_map(|file| file.file_name().to_str()?.parse::<u32>().ok()));
+        }
+        slots.sort_unstable();
+        slots.dedup();
+        slots.into_iter().try_for_each(|slot| self.close_slot(slot))
+    }
+}
+
+impl BuildNetworkDriver for KernelNetwork {
+    fn open(&self, id: InstanceId, connected: bool) -> driver::Result<BuildNamespace> {
+        let slot = self.slots.allocate(id)?;
+        let opened = self.open_slot(slot, connected);
+        if opened.is_err() {
+            // What is told is why it could not be opened; what is left goes with the next of its number.
+            let _ = self.close_slot(slot);
+            self.slots.free(slot);
+        }
+        Ok(opened?)
+    }
+
+    fn close(&self, id: InstanceId) -> driver::Result<()> {
+        let Some(slot) = self.slots.find(id) else { return Ok(()) };
+        self.close_slot(slot)?;
+        self.slots.free(slot);
+        Ok(())
+    }
+
+    fn close_all(&self) -> driver::Result<()> {
+        Ok(self.clear_build_networks()?)
+    }
+}
+
+fn index(netlink: &Netlink, name: &str) -> Result<u32> {
+    let gone = || Error::kernel(format!("look for link {name}"), io::Error::from_raw_os_error(libc::ENODEV));
+    Ok(netlink.link(name)?.ok_or_else(gone)?.index)
+}
+
+fn set_up_request(name: &str, index: u32) -> Request {
+    let mut message = LinkMessage::default();
+    message.header.index = index;
+    set_up_flag(&mut message);
+    link_request(format!("switch on {name}"), message, 0)
+}
+
+/// Both links in one message, the far one made in the namespace.
+fn veth_request(slot: u32, namespace: &Namespace, mtu: u32) -> Request {
+    let mut peer = LinkMessage::default();
+    peer.attributes.push(LinkAttribute::IfName(BUILD_INTERFACE.to_owned()));
+    peer.attributes.push(LinkAttribute::Address(address_mac(inside_address(slot)).to_vec()));
+    peer.attributes.push(LinkAttribute::Mtu(mtu));
+    peer.attributes.push(LinkAttribute::NetNsFd(namespace.file.as_raw_fd()));
+    let name = link_name(slot);
+    let mut message = new_link(&name, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
+    message.attributes.push(LinkAttribute::Mtu(mtu));
+    link_request(format!("add link {name}"), message, NLM_F_CREATE | NLM_F_EXCL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identifiers::BUILD_RANGE;
+
+    #[test]
+    fn slots_have_nets_of_their_own_within_the_range() {
+        let range: ipnet::Ipv4Net = BUILD_RANGE.parse().unwrap();
+        let mut nets = std::collections::BTreeSet::new();
+        for slot in 0..MAX_SLOTS {
+            let (outside, inside) = (outside_address(slot), inside_address(slot));
+            assert!(range.contains(&outside) && range.contains(&inside));
+            let net = ipnet::Ipv4Net::new(outside, PREFIX_LENGTH).unwrap();
+            assert!(net.hosts().eq([outside, inside]));
+            assert!(nets.insert(net.trunc()), "{slot}");
+        }
+    }
+
+    #[test]
+    fn link_names_identify_the_slot() {
+        assert_eq!(parse_slot(&link_name(MAX_SLOTS - 1)), Some(MAX_SLOTS - 1));
+        for foreign in ["rb", "rb01", "rbx", "rv1", "rb1024", "rb-1"] {
+            assert_eq!(parse_slot(foreign), None, "{foreign}");
+        }
+    }
+
+    #[test]
+    fn a_slot_is_used_again() {
+        let slots = Slots::default();
+        assert_eq!((slots.allocate(InstanceId(7)).unwrap(), slots.allocate(InstanceId(8)).unwrap()), (0, 1));
+        assert_eq!(slots.find(InstanceId(8)), Some(1));
+        slots.free(0);
+        assert_eq!(slots.allocate(InstanceId(9)).unwrap(), 0);
+    }
+}

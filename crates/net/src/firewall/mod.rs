@@ -1,0 +1,5 @@
+//! The server's nftables firewall and NAT: renders the rules, applies them, and reports conflicts with other firewalls.
+
+pub mod conflicts;
+pub mod rules;
+pub mod table;

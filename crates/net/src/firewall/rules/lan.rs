@@ -1,0 +1,97 @@
+//! Rules for containers on a physical LAN. Pure.
+//!
+//! On the server they match only the veth pairs to these containers, never addresses of the LAN: the servers may have such addresses too.
+
+use super::TableConfig;
+use crate::{
+    identifiers::address_mac,
+    pods::interfaces::{ADDITIONAL_PREFIX, PodInterface},
+};
+use api::network::dataplane::VXLAN_PORT;
+use ipnet::Ipv4Net;
+
+impl TableConfig {
+    /// The veth pair leads to the server and its published ports, and no further. What the server sends by it has the server's gateway address
+    /// as its source, so that the answer comes back the same way. Other interfaces of this prefix are ports of bridges, which these hooks do
+    /// not see.
+    pub(super) fn lan(&self) -> String {
+        if !self.lan {
+            return String::new();
+        }
+        let Self { gateway, tunnel_port, .. } = self;
+        let from = format!("iifname \"{ADDITIONAL_PREFIX}*\"");
+        let input = self.block_control_ports(&from);
+        format!(
+            r#"  chain lan_guard {{
+    type filter hook prerouting priority raw; policy accept;
+    {from} meta nfproto ipv6 drop
+    {from} ip daddr 127.0.0.0/8 drop
+    {from} fib saddr . iif oif missing drop
+  }}
+  chain lan_input {{
+    type filter hook input priority filter; policy accept;{input}
+    {from} udp dport {tunnel_port} drop
+  }}
+  chain lan_forward {{
+    type filter hook forward priority filter; policy accept;
+    ct status dnat accept
+    ct state established,related accept
+    {from} drop
+  }}
+  chain lan_source {{
+    type nat hook postrouting priority srcnat - 1; policy accept;
+    oifname "{ADDITIONAL_PREFIX}*" snat ip to {gateway}
+    {from} ct status dnat snat ip to {gateway}
+  }}
+"#
+        )
+    }
+}
+
+/// Replaces the table of a pod's or relay's namespace with an empty one.
+const CLEAR: &str = "add table netdev roost\ndelete table netdev roost\n";
+
+/// The table in a pod's own namespace, since the server's rules do not see what it sends to the LAN.
+pub fn render_pod_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
+    let mut out = String::from(CLEAR);
+    for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
+        out += &chain("egress", &interface.inside, &filter(interface, control_ports, "accept"));
+    }
+    out
+}
+
+/// The table in a pod's [relay](crate::lan::relay), which forwards frames between each macvlan and its veth pair to the pod.
+pub fn render_relay_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
+    let mut out = String::from(CLEAR);
+    for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
+        out += &chain("ingress", &interface.inside, &filter(interface, control_ports, &format!("fwd to \"{}\"", interface.host)));
+        out += &chain("ingress", &interface.host, &[format!("fwd to \"{}\"", interface.inside)]);
+    }
+    out
+}
+
+/// Rules that apply `pass` only to IPv4 and ARP from the pod's own addresses, and to nothing for tunnels, managers or agents.
+fn filter(interface: &PodInterface<'_>, control_ports: &[u16], pass: &str) -> Vec<String> {
+    let PodInterface { address, prefix, .. } = *interface;
+    let mac = address_mac(address).map(|byte| format!("{byte:02x}")).join(":");
+    let subnet = Ipv4Net::new_assert(address, prefix).trunc();
+    let mut rules = vec![format!("ether saddr != {mac} drop"), format!("udp dport {VXLAN_PORT} drop")];
+    rules.extend(control_ports.iter().map(|port| format!("ip daddr {subnet} tcp dport {port} drop")));
+    rules.push(format!("ether type ip meta protocol ip ip saddr {address} {pass}"));
+    rules.push(format!("ether type arp arp saddr ether {mac} arp saddr ip {address} {pass}"));
+    rules
+}
+
+/// A chain on one interface that drops whatever its rules do not pass.
+fn chain(hook: &str, device: &str, rules: &[String]) -> String {
+    format!(
+        r#"table netdev roost {{
+  chain {device} {{
+    type filter hook {hook} device "{device}" priority filter; policy drop;
+    {}
+  }}
+}}
+"#,
+        rules.join("\n    ")
+    )
+}

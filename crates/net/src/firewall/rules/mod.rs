@@ -1,0 +1,440 @@
+//! The server's packet rules as a value, and that value as an nftables transaction. Pure.
+//!
+//! Rules are written in nft's own language rather than in its JSON: a golden file of them can be read, and the `dnat` to a
+//! map of address and port together, on which the spreading rests, has no type in the JSON bindings.
+//!
+//! *The host's firewall is respected*: everything here is in tables of our own. A base chain can drop what another table
+//! accepts, but never accept what another one drops, and nothing of others is touched. See [`crate::problems`].
+
+mod allowed_sources;
+mod between_networks;
+mod bridge;
+mod encrypted_tunnel;
+mod ipv6;
+pub mod lan;
+mod load_balancing;
+mod port_ranges;
+mod protected_ports;
+mod segments;
+mod udp_flows;
+
+pub use bridge::CLEAR as CLEAR_BRIDGE;
+
+use crate::identifiers::{BUILD_PREFIX, BUILD_RANGE, MARK_BASE, MARK_MASK, mark};
+use api::{
+    assignment::{Backend, Route},
+    network::dataplane::{CrossNetworkRule, Dataplane, TUNNEL},
+    resource::NetworkType,
+    spec::{Protocol, Spread},
+};
+use ipnet::Ipv4Net;
+use load_balancing::spread;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// Where each published port leads.
+type Routes = BTreeMap<Published, PortForward>;
+
+/// A published port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Published {
+    protocol: Proto,
+    port: u16,
+    /// At a virtual address instead of the server's own.
+    vip: Option<Ipv4Addr>,
+}
+
+impl Published {
+    /// Names of the map of those that lead somewhere, and of the set of those that are refused.
+    const fn map_and_set(self) -> [&'static str; 2] {
+        if self.vip.is_some() { ["vips", "vacant"] } else { ["routes", "refused"] }
+    }
+
+    /// As it stands there.
+    fn key(self) -> String {
+        let own = format!("{} . {}", self.protocol.text(), self.port);
+        self.vip.map_or(own.clone(), |vip| format!("{vip} . {own}"))
+    }
+
+    /// The chain that says where it leads.
+    fn chain(self) -> String {
+        let own = format!("{}-{}", self.protocol.text(), self.port);
+        self.vip.map_or(own.clone(), |vip| format!("vip-{vip}-{own}"))
+    }
+}
+
+/// Where a published port leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct PortForward {
+    /// Only from this address of the server.
+    address: Option<Ipv4Addr>,
+    spread: Spread,
+    targets: Vec<Backend>,
+}
+
+/// Everything the table is made from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ruleset {
+    fixed: TableConfig,
+    /// Underlay addresses of other servers.
+    peers: BTreeSet<Ipv4Addr>,
+    peers6: BTreeSet<IpAddr>,
+    /// Underlay address and subnet of each other server.
+    homes: BTreeSet<(Ipv4Addr, Ipv4Net)>,
+    /// Mark by link address of the server that a connection came in through.
+    entries: BTreeMap<[u8; 6], u32>,
+    routes: Routes,
+    /// Published port ranges.
+    ranges: Vec<Route>,
+    /// Whole range and local subnet of each further network.
+    segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
+    /// Whole ranges of those that are encrypted.
+    encrypted: BTreeSet<Ipv4Net>,
+    /// Whole ranges of those to which routers outside lead.
+    open: BTreeSet<Ipv4Net>,
+    /// Who connects to whom between them.
+    crossings: BTreeSet<CrossNetworkRule>,
+    /// IPv6 subnets of networks, by their IPv4 ranges.
+    ipv6: BTreeMap<Ipv4Net, api::network::ipv6::Prefix>,
+    fences: allowed_sources::Fences,
+}
+
+/// What changes only when the server's own place in the cluster does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct TableConfig {
+    bridge: String,
+    tunnel: String,
+    tunnel_port: u16,
+    gateway: Ipv4Addr,
+    subnet: Ipv4Net,
+    range: Ipv4Net,
+    control_ports: Vec<u16>,
+    /// There are further networks here, or IPv6, which needs their chains.
+    further: bool,
+    /// Containers of other servers arrive by the server's own interfaces, not only by the tunnel.
+    routed: bool,
+    /// Routers outside lead to the cluster's network.
+    open: bool,
+    /// A network here has IPv6.
+    ipv6: bool,
+    /// A network here is on a physical LAN.
+    lan: bool,
+    /// Number of the cluster's network, where its tunnel goes by encrypted links.
+    encrypted_vni: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Proto {
+    Tcp,
+    Udp,
+}
+
+impl Proto {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+        }
+    }
+}
+
+impl Ruleset {
+    /// What a server's rules shall be. `control_ports` are the TCP ports of managers and agents, closed to pods.
+    pub fn new(dataplane: &Dataplane, control_ports: &[u16]) -> Self {
+        let overlay = dataplane.overlay.as_ref();
+        let remotes = overlay.map(|overlay| &overlay.remotes[..]).unwrap_or_default();
+        let fixed = TableConfig {
+            bridge: dataplane.bridge.name.clone(),
+            tunnel: overlay.map_or_else(|| TUNNEL.to_owned(), |overlay| overlay.name.clone()),
+            tunnel_port: overlay.map_or(api::network::dataplane::VXLAN_PORT, |overlay| overlay.port),
+            gateway: dataplane.bridge.address,
+            subnet: dataplane.bridge.subnet.trunc(),
+            range: dataplane.range.trunc(),
+            control_ports: control_ports.to_vec(),
+            further: !dataplane.segments.is_empty() || dataplane.ipv6.is_some(),
+            routed: overlay.is_some_and(|overlay| matches!(overlay.kind, NetworkType::Routed | NetworkType::Bgp)),
+            open: dataplane.speaker.as_ref().is_some_and(|speaker| !speaker.routers.is_empty()),
+            ipv6: dataplane.prefixes().next().is_some(),
+            lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),
+            encrypted_vni: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
+        };
+        let v4 = |address: IpAddr| match address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        };
+        Self {
+            fixed,
+            peers: remotes.iter().filter_map(|remote| v4(remote.underlay)).collect(),
+            peers6: remotes.iter().map(|remote| remote.underlay).filter(IpAddr::is_ipv6).collect(),
+            homes: remotes.iter().filter_map(|remote| Some((v4(remote.underlay)?, remote.subnet.trunc()))).collect(),
+            entries: remotes.iter().map(|remote| (remote.mac, mark(remote.number))).collect(),
+            routes: dataplane
+                .routes
+                .iter()
+                .filter(|route| route.count == 1)
+                .map(|route| {
+                    let protocol = if route.protocol == Protocol::Udp { Proto::Udp } else { Proto::Tcp };
+                    let forward = PortForward { address: route.address, spread: route.spread, targets: route.targets.clone() };
+                    (Published { protocol, port: route.port, vip: route.vip }, forward)
+                })
+                .collect(),
+            ranges: dataplane.routes.iter().filter(|route| route.count > 1).cloned().collect(),
+            segments: dataplane
+                .segments
+                .iter()
+                .filter(|segment| segment.lan().is_none())
+                .map(|segment| (segment.range.trunc(), segment.subnet.trunc()))
+                .collect(),
+            encrypted: segments::encrypted(&dataplane.segments),
+            ipv6: dataplane.prefixes().collect(),
+            fences: dataplane.fences.clone(),
+            open: segments::open(&dataplane.segments),
+            crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
+        }
+    }
+}
+
+impl Ruleset {
+    /// The transaction that puts rules of the bridge in place of whatever was there. They change only when the server's own place in the
+    /// cluster does.
+    pub fn render_bridge(&self) -> String {
+        let further = if self.fixed.further { segments::BRIDGE } else { "" };
+        let own = bridge::render(self.fixed.subnet, self.fixed.gateway);
+        let ipv6 = if self.fixed.ipv6 { ipv6::BRIDGE } else { "" };
+        format!("{own}{further}{ipv6}{}", self.bridge_changes(None))
+    }
+
+    /// What changes in the rules of the bridge when the server's own place does not.
+    pub fn bridge_changes(&self, former: Option<&Self>) -> String {
+        let none = BTreeSet::new();
+        segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
+            + &ipv6::pairs(former, self)
+            + &allowed_sources::changes(former.map_or(&BTreeMap::new(), |former| &former.fences), &self.fences)
+    }
+
+    /// Whether the server's own place in the cluster is another.
+    pub fn needs_rebuild(&self, other: &Self) -> bool {
+        self.fixed != other.fixed
+    }
+}
+
+/// The transaction that puts the whole table in place of whatever was there. Connections live on: they are in the kernel's
+/// connection table, not in the rules.
+pub fn render_whole(rules: &Ruleset) -> String {
+    let mut out = String::from("add table inet roost\ndelete table inet roost\n");
+    out += &render_table(&rules.fixed);
+    for (set, elements) in elements(rules) {
+        change_set(&mut out, set, &BTreeSet::new(), &elements);
+    }
+    for (published, forward) in &rules.routes {
+        change_route(&mut out, *published, None, Some(forward));
+    }
+    out + &port_ranges::changes(&[], &rules.ranges)
+}
+
+/// The transaction that leads from `old` to `new`, with the changed parts only; None if they are equal.
+pub fn render_changes(old: &Ruleset, new: &Ruleset) -> Option<String> {
+    if old == new {
+        return None;
+    }
+    if old.fixed != new.fixed {
+        return Some(render_whole(new));
+    }
+    let mut out = String::new();
+    for ((set, before), (_, after)) in elements(old).iter().zip(&elements(new)) {
+        change_set(&mut out, set, before, after);
+    }
+    let all: BTreeSet<_> = old.routes.keys().chain(new.routes.keys()).collect();
+    for published in all {
+        change_route(&mut out, *published, old.routes.get(published), new.routes.get(published));
+    }
+    Some(out + &port_ranges::changes(&old.ranges, &new.ranges))
+}
+
+/// Elements of each set that follows the other servers.
+fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
+    let text = |mac: &[u8; 6]| mac.map(|byte| format!("{byte:02x}")).join(":");
+    let own = [
+        ("peers", rules.peers.iter().map(Ipv4Addr::to_string).collect()),
+        ("homes", rules.homes.iter().map(|(underlay, subnet)| format!("{underlay} . {subnet}")).collect()),
+        ("entries", rules.entries.iter().map(|(mac, mark)| format!("{} : {mark:#x}", text(mac))).collect()),
+        ("crossed", between_networks::crossed(&rules.crossings)),
+    ];
+    let further = if rules.fixed.further {
+        [segments::elements(rules), between_networks::elements(&rules.crossings), ipv6::elements(rules)].concat()
+    } else {
+        Vec::new()
+    };
+    own.into_iter().chain(further).collect()
+}
+
+fn change_set(out: &mut String, set: &str, old: &BTreeSet<String>, new: &BTreeSet<String>) {
+    for (verb, from, but) in [("delete", old, new), ("add", new, old)] {
+        let elements: Vec<_> = from.difference(but).map(String::as_str).collect();
+        if !elements.is_empty() {
+            let _ = writeln!(out, "{verb} element inet roost {set} {{ {} }}", elements.join(", "));
+        }
+    }
+}
+
+/// A route's state in the table: not there, refused (no targets), or a chain of its own that the map leads to.
+fn change_route(out: &mut String, published: Published, old: Option<&PortForward>, new: Option<&PortForward>) {
+    if old == new {
+        return;
+    }
+    let (protocol, key, chain) = (published.protocol.text(), published.key(), published.chain());
+    let [routes, vacant] = published.map_and_set();
+    let (refused, served) = (
+        |forward: Option<&PortForward>| forward.is_some_and(|forward| forward.targets.is_empty()),
+        |forward: Option<&PortForward>| forward.is_some_and(|forward| !forward.targets.is_empty()),
+    );
+    let mut line = |text: String| out.push_str(&(text + "\n"));
+    if refused(old) {
+        line(format!("delete element inet roost {vacant} {{ {key} }}"));
+    }
+    if served(old) && !served(new) {
+        line(format!("delete element inet roost {routes} {{ {key} }}"));
+    }
+    if served(old) {
+        line(format!("flush chain inet roost {chain}"));
+    } else if served(new) {
+        line(format!("add chain inet roost {chain}"));
+    }
+    if let Some(PortForward { address, spread: how, targets }) = new.filter(|forward| !forward.targets.is_empty()) {
+        let address = address.map(|address| format!("ip daddr {address} ")).unwrap_or_default();
+        let mut lead = |to: String| line(format!("add rule inet roost {chain} {address}meta l4proto {protocol} {to}"));
+        lead(spread(targets, *how));
+        // A connection that begins while the kernel exchanges rules may go by the old one and find its map empty already: it would be
+        // refused by the server itself. An address by itself is always there.
+        if let [first, _, ..] = &targets[..] {
+            lead(spread(std::slice::from_ref(first), *how));
+        }
+        if !served(old) {
+            line(format!("add element inet roost {routes} {{ {key} : goto {chain} }}"));
+        }
+    } else if served(old) {
+        line(format!("delete chain inet roost {chain}"));
+    }
+    if refused(new) {
+        line(format!("add element inet roost {vacant} {{ {key} }}"));
+    }
+}
+
+/// The table without elements of sets and without routes.
+fn render_table(fixed: &TableConfig) -> String {
+    let further = if fixed.further { fixed.segments() } else { String::new() };
+    let chains = [
+        fixed.ingress_chains(),
+        fixed.dnat_chains(),
+        fixed.egress_chains(),
+        fixed.admission(),
+        fixed.encrypted_tunnel_chains(),
+        fixed.ipv6(),
+        fixed.lan(),
+        further,
+    ]
+    .concat();
+    format!(
+        "table inet roost {{
+  map routes {{ type inet_proto . inet_service : verdict; }}
+  set refused {{ type inet_proto . inet_service; }}
+  map vips {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
+  set vacant {{ type ipv4_addr . inet_proto . inet_service; }}
+  set peers {{ type ipv4_addr; }}
+  set homes {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  map entries {{ type ether_addr : mark; }}
+  set crossed {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  chain ranges {{ }}
+  chain vacant-ranges {{ }}
+{chains}}}
+"
+    )
+}
+
+/// The chains of the table, by what they are for.
+impl TableConfig {
+    /// Links between pods and servers.
+    fn links(&self) -> String {
+        format!("{{ \"{}\", \"{}\" }}", self.bridge, self.tunnel)
+    }
+
+    /// `guard` drops what can only be forged. `remember` notes through which server a connection from outside came in, and marks answers so
+    /// that policy routing sends them back that way.
+    fn ingress_chains(&self) -> String {
+        let Self { bridge, tunnel, subnet, range, .. } = self;
+        let links = self.links();
+        let foreign6 = self.foreign6();
+        format!(
+            r#"  chain guard {{
+    type filter hook prerouting priority raw; policy accept;
+    iifname "{bridge}" {foreign6} drop
+    iifname "{bridge}" ip saddr != {subnet} drop
+    iifname {links} ip saddr 127.0.0.0/8 drop
+    iifname {links} ip daddr 127.0.0.0/8 drop
+    iifname "{BUILD_PREFIX}*" meta nfproto ipv6 drop
+    iifname "{BUILD_PREFIX}*" ip saddr != {BUILD_RANGE} drop
+    iifname "{BUILD_PREFIX}*" ip daddr 127.0.0.0/8 drop
+  }}
+  chain remember {{
+    type filter hook prerouting priority mangle; policy accept;
+    iifname "{tunnel}" ip saddr != {range} ct state new ct mark set ether saddr map @entries
+    iifname "{bridge}" ct direction reply ct mark & {MARK_MASK:#x} == {MARK_BASE:#x} meta mark set ct mark
+  }}
+"#
+        )
+    }
+
+    /// `arrive` and `depart` lead published ports to pods, but never questions to the bridge's own DNS server. A port of 127.0.0.1
+    /// is closed to neighbours that send packets for that address.
+    fn dnat_chains(&self) -> String {
+        let to_routes = format!(
+            "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
+    ip daddr . meta l4proto . th dport vmap @vips
+    meta nfproto ipv4 fib daddr type local meta l4proto . th dport vmap @routes
+    jump ranges",
+            self.gateway
+        );
+        format!(
+            "  chain arrive {{
+    type nat hook prerouting priority dstnat; policy accept;
+    ip daddr 127.0.0.0/8 accept
+    {to_routes}
+  }}
+  chain depart {{
+    type nat hook output priority -100; policy accept;
+    {to_routes}
+  }}
+"
+        )
+    }
+
+    /// `leave` hides addresses that an answer would not find back to: 127.0.0.1; a pod's from a pod on the same bridge; a server's from its
+    /// own pod when the way leads through us (it would not take a packet with its own address from outside); a pod's, and a build's, from
+    /// the world. `forget` takes the mark off again before the tunnel wraps the packet, or the wrapped one would be routed into the tunnel
+    /// too.
+    fn egress_chains(&self) -> String {
+        let Self { bridge, tunnel, subnet, range, .. } = self;
+        let links = self.links();
+        format!(
+            r#"  chain leave {{
+    type nat hook postrouting priority srcnat; policy accept;
+    oifname {links} ip saddr 127.0.0.0/8 masquerade
+    oifname "{bridge}" ip saddr {subnet} ct status dnat masquerade
+    oifname "{tunnel}" ct status dnat ip saddr . ip daddr @homes masquerade
+    oifname != {links} ip saddr {subnet} ip daddr != {range} ip saddr . ip daddr != @crossed masquerade
+    oifname != "{BUILD_PREFIX}*" ip saddr {BUILD_RANGE} masquerade
+  }}
+  chain forget {{
+    type filter hook postrouting priority mangle; policy accept;
+    oifname "{tunnel}" meta mark & {MARK_MASK:#x} == {MARK_BASE:#x} meta mark set 0
+  }}
+"#
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests;

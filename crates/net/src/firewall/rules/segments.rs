@@ -1,0 +1,134 @@
+//! Rules of further networks: nobody reaches one from outside it but by published ports, and nobody in it poses as somebody else. Pure.
+//!
+//! They are in the table only while there are such networks here; which there are is in sets, so that one that comes or goes changes these.
+
+use super::{Ruleset, TableConfig, between_networks, bridge::pair};
+use api::network::dataplane::{SEGMENT_PREFIX, Segment, Uplink, WIREGUARD_INTERFACE};
+use ipnet::Ipv4Net;
+use std::{collections::BTreeSet, fmt::Write as _};
+
+/// Beside the rules of the bridge: links to further networks are held to the same.
+pub const BRIDGE: &str = "add rule bridge roost hear iifname \"rx*\" goto pod\n";
+
+/// Whole ranges of those that are encrypted.
+pub fn encrypted(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
+    let encrypted = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
+    encrypted.map(|segment| segment.range.trunc()).collect()
+}
+
+/// Whole ranges of those to which routers outside lead.
+pub fn open(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
+    let has_routers = |segment: &&Segment| matches!(&segment.beyond, Uplink::Announced(speaker) if !speaker.routers.is_empty());
+    segments.iter().filter(has_routers).map(|segment| segment.range.trunc()).collect()
+}
+
+/// Elements of their sets.
+pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
+    let ranges = || rules.segments.iter().map(|(range, _)| range);
+    let within = |range: &Ipv4Net| format!("{range} . {range}");
+    vec![
+        ("networks", ranges().map(Ipv4Net::to_string).collect()),
+        ("within", ranges().map(within).collect()),
+        ("encrypted", rules.encrypted.iter().map(within).collect()),
+        ("open", rules.open.iter().map(Ipv4Net::to_string).collect()),
+    ]
+}
+
+/// The changes to the pairs of link address and address that pods may have.
+pub fn pairs(old: &BTreeSet<(Ipv4Net, Ipv4Net)>, new: &BTreeSet<(Ipv4Net, Ipv4Net)>) -> String {
+    let mut out = String::new();
+    for (verb, from, but) in [("delete", old, new), ("add", new, old)] {
+        for (_, subnet) in from.difference(but) {
+            // The first is the bridge's own.
+            let pairs: Vec<String> = subnet.hosts().skip(1).map(pair).collect();
+            let _ = writeln!(out, "{verb} element bridge roost pods {{ {} }}", pairs.join(", "));
+        }
+    }
+    out
+}
+
+impl TableConfig {
+    /// `fence` drops what can only be forged. `apart` keeps networks from each other, and from managers and agents. `hide` does what `leave`
+    /// does. What is within an encrypted network comes from a container here or by the encrypted link, and goes nowhere else; and nothing
+    /// else goes by that link. An open network is reached from outside the cluster, and its containers are seen there as who they are; other
+    /// containers are still kept from it, by the server that they are on.
+    pub(super) fn segments(&self) -> String {
+        let (links, port) = (self.links(), self.tunnel_port);
+        let (sets, crossings, outside) = (between_networks::SETS, between_networks::CHAIN, self.external_match());
+        let (range, gateway) = (self.range, self.gateway);
+        let relayed = super::encrypted_tunnel::relayed();
+        let here = format!("iifname \"{SEGMENT_PREFIX}*\"");
+        let fence6 =
+            if self.ipv6 { "meta nfproto ipv6 goto fence6".to_owned() } else { format!("{here} meta nfproto ipv6 drop") };
+        let apart6 = if self.ipv6 { "\n    meta nfproto ipv6 goto apart6" } else { "" };
+        // From containers on other servers too, who see the bridge's address as a neighbour's.
+        let (input, forward) =
+            (self.block_control_ports("ip saddr @networks"), self.block_control_ports(&format!("{here} ip daddr @peers")));
+        format!(
+            r#"  set networks {{ type ipv4_addr; flags interval; }}
+  set within {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  set encrypted {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  set open {{ type ipv4_addr; flags interval; }}
+{sets}  chain fence {{
+    type filter hook prerouting priority raw; policy accept;
+    {fence6}
+    {here} ip saddr != @networks ip saddr . ip daddr != @crossed drop
+    {here} ip daddr 127.0.0.0/8 drop
+    iifname != "lo" iifname != "{SEGMENT_PREFIX}*" iifname != "{WIREGUARD_INTERFACE}" ip saddr . ip daddr @encrypted drop
+  }}
+  chain shield {{
+    type filter hook input priority filter; policy accept;{input}
+    {here} udp dport {port} drop
+    meta l4proto {{ tcp, udp }} th dport 53 ip daddr @networks {outside} ip saddr != @networks drop
+  }}
+  chain apart {{
+    type filter hook forward priority filter; policy accept;{apart6}{forward}
+    {here} ip daddr @peers udp dport {port} drop
+    oifname != "{SEGMENT_PREFIX}*" oifname != "{WIREGUARD_INTERFACE}" ip saddr . ip daddr @encrypted drop
+    ct state established ct direction original ct status & dnat == 0 jump denials
+    ct status dnat ct direction original ct original ip daddr {range} ct original ip daddr != {gateway} jump denials
+    ct state established,related accept
+    ct status dnat accept
+{crossings}    ip saddr . ip daddr @within accept
+    iifname {links} ip daddr @open drop
+    {here} ip daddr @open drop
+    iifname != "{WIREGUARD_INTERFACE}" ip daddr @open accept
+    {relayed}
+    iifname "{WIREGUARD_INTERFACE}" drop
+    oifname "{WIREGUARD_INTERFACE}" drop
+    {here} oifname {links} drop
+    oifname "{SEGMENT_PREFIX}*" drop
+    ct state invalid {here} ip saddr != @open drop
+  }}
+  chain hide {{
+    type nat hook postrouting priority srcnat; policy accept;
+    oifname "{SEGMENT_PREFIX}*" ip saddr 127.0.0.0/8 masquerade
+    oifname "{SEGMENT_PREFIX}*" ct status dnat ip saddr . ip daddr @within masquerade
+    oifname != "{SEGMENT_PREFIX}*" ip saddr @networks ip saddr != @open ip saddr . ip daddr != @within ip saddr . ip daddr != @crossed masquerade
+  }}
+"#
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pods::interfaces::ADDITIONAL_PREFIX;
+
+    #[test]
+    fn the_anti_spoofing_rule_matches_the_links_of_pods() {
+        assert!(BRIDGE.contains(&format!("\"{ADDITIONAL_PREFIX}*\"")));
+    }
+
+    #[test]
+    fn a_network_that_comes_or_goes_changes_its_own_pairs_only() {
+        let net = |text: &str| -> (Ipv4Net, Ipv4Net) { (text.parse().unwrap(), text.parse().unwrap()) };
+        let (one, two) = (BTreeSet::from([net("10.9.0.0/30")]), BTreeSet::from([net("10.9.0.0/30"), net("10.9.1.0/29")]));
+        assert_eq!(pairs(&one, &one), "");
+        let added = pairs(&one, &two);
+        assert!(added.starts_with("add element bridge roost pods { 02:52:0a:09:01:02 . 10.9.1.2, "), "{added}");
+        assert_eq!((added.matches(" . ").count(), added.lines().count()), (5, 1));
+        assert_eq!(pairs(&two, &one), added.replace("add", "delete"));
+    }
+}

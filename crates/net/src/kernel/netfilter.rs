@@ -1,0 +1,203 @@
+//! Two small questions to netfilter that `nft` has no fast answer to: has anybody changed the rules, and which UDP flows still go
+//! where they went before.
+
+use crate::{
+    error::{Error, Result},
+    kernel::raw_netlink::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested},
+};
+use rtnetlink::sys::protocols::NETLINK_NETFILTER;
+use std::{collections::BTreeMap, io, net::SocketAddrV4};
+
+// Numbers of `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
+const NFT_MSG_GETTABLE: u16 = (10 << 8) | 1;
+const NFTA_TABLE_NAME: u16 = 1;
+const NFTA_TABLE_HANDLE: u16 = 4;
+/// Tables for IPv4 and IPv6 (`NFPROTO_INET`).
+const INET: u8 = 1;
+const NFT_MSG_GETGEN: u16 = (10 << 8) | 16;
+const NFTA_GEN_ID: u16 = 1;
+const CT_GET: u16 = (1 << 8) | 1;
+const CT_DELETE: u16 = (1 << 8) | 2;
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_STATUS: u16 = 3;
+const CTA_FILTER: u16 = 25;
+const CTA_FILTER_ORIG_FLAGS: u16 = 1;
+/// The protocol counts (`CTA_FILTER_F_CTA_PROTO_NUM` in the kernel's `nf_internals.h`).
+const PROTOCOL: u32 = 1 << 3;
+/// Bit of the status of a flow that was answered (`IPS_SEEN_REPLY`).
+const IPS_SEEN_REPLY: u32 = 1 << 1;
+const UDP: u8 = 17;
+/// More flows than this are left to end by themselves.
+const FLOWS_MAX: usize = 65_536;
+
+/// A netfilter netlink socket in the namespace in which it was opened.
+pub struct Netfilter(RawSocket);
+
+impl Netfilter {
+    /// Opens a socket in the calling thread's network namespace.
+    pub fn open() -> Result<Self> {
+        RawSocket::open(NETLINK_NETFILTER).map(Self).map_err(|e| Error::kernel("open a netfilter socket", e))
+    }
+
+    /// Number of the namespace's rule generation: it grows with every transaction of anybody.
+    pub fn generation(&mut self) -> Result<u32> {
+        let failed = |e| Error::kernel("ask for the rules' generation", e);
+        self.send(NFT_MSG_GETGEN, 0, &[]).map_err(failed)?;
+        for (_, body) in self.0.receive().map_err(failed)? {
+            if let Some(id) =
+                attributes(&body).find(|(kind, _)| *kind == NFTA_GEN_ID).and_then(|(_, value)| value.try_into().ok())
+            {
+                return Ok(u32::from_be_bytes(id));
+            }
+        }
+        Err(failed(io::Error::other("no answer that can be understood")))
+    }
+
+    /// The number that the kernel gave to a table of the family `inet`; none if there is no such table.
+    pub fn table_handle(&mut self, name: &str) -> Result<Option<u64>> {
+        let failed = |e| Error::kernel("look for our rules", e);
+        let name = attribute(NFTA_TABLE_NAME, &[name.as_bytes(), &[0]].concat());
+        self.0.send(NFT_MSG_GETTABLE, 0, [INET, 0, 0, 0], &name).map_err(failed)?;
+        let answers = self.0.receive().map_err(failed)?;
+        let handle = |body: &[u8]| attributes(body).find(|(kind, _)| *kind == NFTA_TABLE_HANDLE)?.1.try_into().ok();
+        let told = answers.iter().filter(|(kind, _)| *kind != NLMSG_ERROR).find_map(|(_, body)| handle(body));
+        Ok(told.map(u64::from_be_bytes))
+    }
+
+    /// Forgets UDP flows to these ports that go elsewhere than where the ports lead now, so that their next packet is led there. Says
+    /// how many.
+    pub fn delete_stale_flows(&mut self, ports: &UdpTargets) -> Result<usize> {
+        if ports.is_empty() {
+            return Ok(0);
+        }
+        let failed = |e| Error::kernel("forget flows that lead nowhere", e);
+        // A kernel that cannot filter (before 5.8) tells all.
+        let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
+        let mut count = 0;
+        for body in flows.iter().filter(|body| Flow::read(body).is_some_and(|flow| flow.is_stale(ports))) {
+            let Some((_, own)) = attributes(body).find(|(kind, _)| *kind == CTA_TUPLE_ORIG) else { continue };
+            self.send(CT_DELETE, NLM_F_ACK, &attribute(CTA_TUPLE_ORIG | NESTED, own)).map_err(failed)?;
+            // Gone by itself in between is fine.
+            let _ = self.0.receive().map_err(failed)?;
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    fn flows(&mut self, filter: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+        self.send(CT_GET, NLM_F_DUMP, filter)?;
+        self.0.receive_dump(FLOWS_MAX)
+    }
+
+    fn send(&mut self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
+        self.0.send(kind, flags, [libc::AF_INET as u8, 0, 0, 0], attributes)
+    }
+}
+
+/// Where UDP ports lead: those of a virtual address, and those of the server.
+pub type UdpTargets = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
+
+/// A filter for flows of UDP: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
+fn udp_filter() -> Vec<u8> {
+    let protocol = attribute(2 | NESTED, &attribute(1, &[UDP]));
+    let flags = attribute(CTA_FILTER_ORIG_FLAGS, &PROTOCOL.to_ne_bytes());
+    [attribute(CTA_TUPLE_ORIG | NESTED, &protocol), attribute(CTA_FILTER | NESTED, &flags)].concat()
+}
+
+/// A UDP flow as the kernel remembers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Flow {
+    /// Where its packets are sent.
+    to: SocketAddrV4,
+    /// Who is to answer them.
+    translated_to: SocketAddrV4,
+    /// Somebody has.
+    answered: bool,
+}
+
+impl Flow {
+    fn read(body: &[u8]) -> Option<Self> {
+        let find = |wanted: u16| attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
+        let status = u32::from_be_bytes(find(CTA_STATUS)?.try_into().ok()?);
+        let (to, translated_to) =
+            (tuple_endpoint(find(CTA_TUPLE_ORIG)?, Side::To)?, tuple_endpoint(find(CTA_TUPLE_REPLY)?, Side::From)?);
+        Some(Self { to, translated_to, answered: status & IPS_SEEN_REPLY != 0 })
+    }
+
+    /// Whether it goes elsewhere than where its port leads: to a pod that is not behind it, or still to the server itself, where nobody
+    /// answers. What is answered without being led anywhere is somebody else's.
+    fn is_stale(&self, ports: &UdpTargets) -> bool {
+        let Some(targets) = ports.get(&(Some(*self.to.ip()), self.to.port())).or_else(|| ports.get(&(None, self.to.port())))
+        else {
+            return false;
+        };
+        if self.translated_to == self.to { !self.answered && !targets.is_empty() } else { !targets.contains(&self.translated_to) }
+    }
+}
+
+/// An end of a tuple, by the number of its attributes: `CTA_IP_V4_SRC` and `CTA_PROTO_SRC_PORT`, or `…_DST` behind each.
+#[derive(Clone, Copy)]
+enum Side {
+    From = 1,
+    To = 2,
+}
+
+/// Address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`, if it is of UDP) of one end.
+fn tuple_endpoint(tuple: &[u8], side: Side) -> Option<SocketAddrV4> {
+    let find = |outer: u16, inner: u16| {
+        let (_, group) = nested(tuple).find(|(kind, _)| *kind == outer)?;
+        nested(group).find(|(kind, _)| *kind == inner).map(|(_, value)| value)
+    };
+    let address = <[u8; 4]>::try_from(find(1, side as u16)?).ok()?;
+    let port = <[u8; 2]>::try_from(find(2, side as u16 + 1)?).ok()?;
+    (find(2, 1)? == [UDP]).then(|| SocketAddrV4::new(address.into(), u16::from_be_bytes(port)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernel::raw_netlink::SECOND_HEADER;
+
+    fn tuple(from: &str, to: &str, protocol: u8) -> Vec<u8> {
+        let (from, to): (SocketAddrV4, SocketAddrV4) = (from.parse().unwrap(), to.parse().unwrap());
+        let addresses = [attribute(1, &from.ip().octets()), attribute(2, &to.ip().octets())].concat();
+        let ports = [attribute(1, &[protocol]), attribute(2, &from.port().to_be_bytes()), attribute(3, &to.port().to_be_bytes())];
+        [attribute(1 | NESTED, &addresses), attribute(2 | NESTED, &ports.concat())].concat()
+    }
+
+    fn flow(to: &str, led_to: &str, answered: bool) -> Flow {
+        let client = "192.0.2.9:4000";
+        let status = if answered { IPS_SEEN_REPLY | 8 } else { 8 };
+        let parts = [
+            attribute(CTA_TUPLE_ORIG | NESTED, &tuple(client, to, UDP)),
+            attribute(CTA_TUPLE_REPLY | NESTED, &tuple(led_to, client, UDP)),
+            attribute(CTA_STATUS, &status.to_be_bytes()),
+        ];
+        Flow::read(&[vec![0; SECOND_HEADER], parts.concat()].concat()).unwrap()
+    }
+
+    #[test]
+    fn flows_to_outdated_backends_are_stale() {
+        let ports = [
+            ((None, 53), vec!["10.88.1.5:53".parse().unwrap()]),
+            ((None, 54), vec![]),
+            ((Some([10, 88, 0, 9].into()), 55), vec![]),
+        ]
+        .into();
+        for (to, led_to, answered, stray) in [
+            ("10.0.0.1:53", "10.88.1.5:53", true, false),
+            ("10.0.0.1:53", "10.88.1.6:53", true, true),
+            ("10.0.0.1:53", "10.0.0.1:53", false, true),
+            ("10.88.1.1:53", "10.88.1.1:53", true, false),
+            ("10.0.0.1:54", "10.88.1.6:53", false, true),
+            ("10.0.0.1:54", "10.0.0.1:54", false, false),
+            ("10.0.0.1:55", "10.88.1.6:53", true, false),
+            ("10.88.0.9:55", "10.88.1.6:53", true, true),
+        ] {
+            assert_eq!(flow(to, led_to, answered).is_stale(&ports), stray, "{to} to {led_to}");
+        }
+        assert_eq!(tuple_endpoint(&tuple("1.2.3.4:5", "1.2.3.4:6", 6), Side::To), None, "of TCP");
+        assert_eq!(Flow::read(&[9, 0, 1]), None);
+    }
+}

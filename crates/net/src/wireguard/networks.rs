@@ -1,0 +1,171 @@
+//! The link that carries all encrypted networks of a server to the others: what it is follows from the server's parts of them.
+//!
+//! One is enough: what may come from another server is a matter of its slices, and which networks reach each other one of our rules.
+
+use crate::{
+    KernelNetwork, State,
+    error::Result,
+    kernel::sysctl,
+    links::{self, routing::encrypted_mtu},
+    optional_feature::FeatureActions,
+    wireguard::{Keys, mesh},
+};
+use api::{
+    network::{
+        dataplane::{Dataplane, EncryptedPeer, Overlay, Uplink, WIREGUARD_INTERFACE},
+        wireguard::{PORT, PublicKey, WireGuardLink, WireGuardPeer},
+    },
+    resource::NetworkType,
+};
+use ipnet::IpNet;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
+
+/// The link that a server needs for its parts of encrypted networks, the cluster's own among them.
+fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
+    let (mut addresses, mut peers) = (Vec::new(), BTreeMap::<PublicKey, WireGuardPeer>::new());
+    let mut longest = outer;
+    let mut allow = |other: EncryptedPeer, what: IpNet| peers.entry(other.key).or_insert_with(|| peer(&other)).allowed.push(what);
+    if let Some(overlay) = encrypted_overlay(dataplane) {
+        longest = longest.min(encrypted_mtu(outer, overlay.remotes.iter().map(|remote| remote.underlay)));
+        addresses.push(overlay.source().into());
+        // Whose key is not known yet is another version, and cannot be spoken with.
+        for remote in &overlay.remotes {
+            remote
+                .key
+                .into_iter()
+                .for_each(|key| allow(EncryptedPeer { address: remote.underlay, key }, overlay.destination(remote).into()));
+        }
+    }
+    for segment in &dataplane.segments {
+        let Uplink::Encrypted(others) = &segment.beyond else { continue };
+        longest = longest.min(encrypted_mtu(outer, others.values().map(|other| other.address)));
+        // What the server itself sends to containers elsewhere has to come from an address of the network.
+        addresses.push(IpNet::from(IpAddr::from(segment.bridge().address)));
+        others.iter().for_each(|(slice, other)| allow(*other, IpNet::from(*slice)));
+    }
+    let peers = peers.into_values().collect();
+    let name = WIREGUARD_INTERFACE.to_owned();
+    (!addresses.is_empty()).then_some(WireGuardLink { name, listen_port: PORT, addresses, mtu: longest, peers })
+}
+
+/// The tunnel between servers, if it goes by the encrypted link.
+fn encrypted_overlay(dataplane: &Dataplane) -> Option<&Overlay> {
+    dataplane.overlay.as_ref().filter(|overlay| overlay.kind == NetworkType::Wireguard)
+}
+
+fn peer(other: &EncryptedPeer) -> WireGuardPeer {
+    let endpoint = Some(SocketAddr::new(other.address, PORT));
+    WireGuardPeer { public_key: other.key, endpoint, allowed: Vec::new(), keep_alive: None }
+}
+
+impl KernelNetwork {
+    /// The keys of this server's encrypted links.
+    pub const fn keys(&self) -> &Keys {
+        self.wireguard.keys()
+    }
+
+    /// Makes the link as it should be, or removes it.
+    pub(crate) fn apply_encrypted(&self, state: &mut State, dataplane: &Dataplane) -> usize {
+        let further = || dataplane.segments.iter().any(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
+        let is_wanted = encrypted_overlay(dataplane).is_some() || further();
+        let actions = FeatureActions { ensure: || self.ensure_encrypted(dataplane), remove: || self.close_encrypted() };
+        state.encrypted.reconcile("encrypted networks", is_wanted, actions)
+    }
+
+    fn ensure_encrypted(&self, dataplane: &Dataplane) -> Result<usize> {
+        let outer = links::underlay_mtu(&self.netlink, dataplane.overlay.as_ref())?;
+        let Some(wanted) = link(dataplane, outer) else { return Ok(0) };
+        let wanted = crate::ipv6::desired::extend_wireguard_link(wanted, &dataplane.segments);
+        let seen = if dataplane.mesh.successors.is_empty() { None } else { self.wireguard.observe(WIREGUARD_INTERFACE)? };
+        let changes = self.wireguard.ensure(&mesh::adapt(wanted, &dataplane.mesh, &seen.unwrap_or_default()))?;
+        Ok(changes + usize::from(sysctl::ensure(&format!("net/ipv4/conf/{WIREGUARD_INTERFACE}/forwarding"), 1)?))
+    }
+
+    /// Removes the link and its process. The key stays: the others know it.
+    pub(crate) fn close_encrypted(&self) -> Result<usize> {
+        self.wireguard.close(WIREGUARD_INTERFACE).map(usize::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::network::dataplane::{Bridge, Remote, Segment, tunnel_mac};
+
+    fn segment(number: u32, others: &[(&str, u8)]) -> Segment {
+        let keeper = |server: u8| EncryptedPeer { address: [192, 168, 0, server].into(), key: PublicKey([server; 32]) };
+        let others = others.iter().map(|(slice, server)| (slice.parse().unwrap(), keeper(*server))).collect();
+        let subnet = format!("10.{number}.1.0/24").parse().unwrap();
+        let range = format!("10.{number}.0.0/16").parse().unwrap();
+        Segment { number, range, subnet, ipv6: None, mtu: None, beyond: Uplink::Encrypted(others), crossings: Vec::new() }
+    }
+
+    fn dataplane(segments: &[Segment]) -> Dataplane {
+        let bridge = Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() };
+        Dataplane {
+            fences: Default::default(),
+            bridge,
+            overlay: None,
+            range: "10.88.0.0/16".parse().unwrap(),
+            routes: vec![],
+            segments: segments.to_vec(),
+            mesh: Default::default(),
+            speaker: None,
+            ipv6: None,
+        }
+    }
+
+    fn describe(link: &WireGuardLink) -> Vec<String> {
+        assert_eq!(link.validate(), None);
+        let peers = link.peers.iter().map(|peer| format!("{:?} {:?}", peer.endpoint.unwrap(), peer.allowed));
+        peers.chain([format!("{:?} {}", link.addresses, link.mtu)]).collect()
+    }
+
+    #[test]
+    fn each_server_is_one_peer_with_its_slices_of_all_networks() {
+        let segments = [segment(7, &[("10.7.2.0/24", 2), ("10.7.3.0/24", 3)]), segment(8, &[("10.8.2.0/24", 2)])];
+        let all = [
+            "192.168.0.2:51820 [10.7.2.0/24, 10.8.2.0/24]",
+            "192.168.0.3:51820 [10.7.3.0/24]",
+            "[10.7.1.1/32, 10.8.1.1/32] 1440",
+        ];
+        assert_eq!(describe(&link(&dataplane(&segments), 1500).unwrap()), all);
+    }
+
+    #[test]
+    fn the_default_network_s_tunnel_uses_the_same_interface() {
+        let remote = |number: u8, key| Remote {
+            number: number.into(),
+            underlay: [192, 168, 0, number].into(),
+            address: [10, 88, number, 0].into(),
+            mac: tunnel_mac(number.into()),
+            subnet: format!("10.88.{number}.0/24").parse().unwrap(),
+            key,
+        };
+        let overlay = |kind| Overlay {
+            name: "roost-vx".into(),
+            vni: 7,
+            port: 4789,
+            local: [192, 168, 0, 1].into(),
+            address: [10, 88, 1, 0].into(),
+            mac: tunnel_mac(1),
+            number: 1,
+            kind,
+            remotes: vec![remote(2, Some(PublicKey([2; 32]))), remote(3, None)],
+        };
+        let with = |kind| Dataplane { overlay: Some(overlay(kind)), ..dataplane(&[segment(7, &[("10.7.2.0/24", 2)])]) };
+        let all = ["192.168.0.2:51820 [198.18.0.2/32, 10.7.2.0/24]", "[198.18.0.1/32, 10.7.1.1/32] 1440"];
+        assert_eq!(describe(&link(&with(NetworkType::Wireguard), 1500).unwrap()), all);
+        let plain = link(&with(NetworkType::Vxlan), 1500).unwrap();
+        assert_eq!(describe(&plain), ["192.168.0.2:51820 [10.7.2.0/24]", "[10.7.1.1/32] 1440"]);
+    }
+
+    #[test]
+    fn there_is_none_without_an_encrypted_network() {
+        assert_eq!(link(&dataplane(&[Segment { beyond: Uplink::Nowhere, ..segment(7, &[]) }]), 1500), None);
+        assert!(link(&dataplane(&[segment(7, &[])]), 1500).unwrap().peers.is_empty(), "the first server of one");
+    }
+}

@@ -1,0 +1,228 @@
+//! WireGuard in a process of its own, for kernels that have none: `roost wireguard <link> <socket>`.
+//!
+//! It is of nobody, as pods' shims are: an agent that ends, or is another version, interrupts nothing. It knows only what it is told
+//! through its socket, so one that was killed is started again and told everything anew. The link itself outlives it: addresses and
+//! routes stay, and what is sent meanwhile is lost instead of going another way in plain text.
+//!
+//! One thread moves packets both ways. What costs most is not the cipher but the way of each packet through the kernel, so large
+//! packets come from the link and go there, and datagrams leave and arrive by the dozen (`large`, `merge`, `outbox`, `udp`).
+
+mod allowed_ips;
+mod checksum;
+mod coalesce;
+mod control;
+mod gso;
+mod outbox;
+mod peers;
+#[cfg(test)]
+mod tests;
+mod tun;
+mod udp;
+
+use super::{
+    keys::PrivateKey,
+    state::{LinkState, LinkUpdate, Request, Response},
+};
+use crate::error::{Error, Result};
+use boringtun::noise::TunnResult;
+use coalesce::Merger;
+use control::{Calls, Control};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use outbox::Outbox;
+use peers::Peers;
+use std::{
+    ffi::OsString,
+    net::{IpAddr, SocketAddr},
+    os::fd::AsFd as _,
+    path::Path,
+    process::ExitCode,
+    time::Duration,
+};
+use tun::Tun;
+use udp::{Inbox, Udp};
+
+/// How often sessions are looked at. They are timed by seconds.
+const TIMER_INTERVAL: Duration = Duration::from_millis(250);
+/// First byte of a message that asks to prove an address.
+const COOKIE: u8 = 3;
+/// Large packets that are taken from one side before the other has its turn.
+const READS_PER_TURN: usize = 16;
+
+/// Carries a link until it is told to end, or the link is removed. Returns at once: what is left behind is a process of nobody. The
+/// exit code says whether it stands; if not, why is on standard error.
+pub fn main(arguments: &[OsString]) -> ExitCode {
+    let [name, socket] = arguments else { return report_failure("usage: wireguard <link> <socket>") };
+    let Some(name) = name.to_str() else { return report_failure("the link's name is no text") };
+    match start(name, Path::new(socket)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => report_failure(&error.to_string()),
+    }
+}
+
+fn report_failure(why: &str) -> ExitCode {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stderr(), "{why}");
+    ExitCode::FAILURE
+}
+
+fn start(name: &str, socket: &Path) -> Result<()> {
+    // The link first: the kernel gives it to one process only.
+    let mut carrier = Forwarder::new(Tun::open(name)?)?;
+    let control = Control::open(socket)?;
+    // Whoever called waits for the first process; the second goes on here. There is one thread yet.
+    nix::unistd::daemon(false, false).map_err(|e| Error::kernel("leave the caller", e))?;
+    let calls = control.listen()?;
+    let ended = carrier.run(&calls);
+    let _ = std::fs::remove_file(socket);
+    ended
+}
+
+/// Everything between the link and its peers.
+struct Forwarder {
+    tun: Tun,
+    udp: Udp,
+    inbox: Inbox,
+    outbox: Outbox,
+    merger: Merger,
+    peers: Peers,
+}
+
+impl Forwarder {
+    /// One with a key and a port of no meaning, until it is told others.
+    fn new(tun: Tun) -> Result<Self> {
+        let peers = Peers::new(&PrivateKey::random());
+        let (inbox, outbox, merger) = (Inbox::new(), Outbox::new(), Merger::new());
+        Ok(Self { tun, udp: Udp::open(0)?, inbox, outbox, merger, peers })
+    }
+
+    fn run(&mut self, calls: &Calls) -> Result<()> {
+        let mut due = base::env::instant();
+        loop {
+            let busy = self.forward_outbound()? | self.forward_inbound();
+            let now = base::env::instant();
+            if now >= due {
+                self.peers.tick(&mut self.udp);
+                due = now + TIMER_INTERVAL;
+            }
+            while let Some(call) = calls.next() {
+                if matches!(call.request, Request::End) {
+                    // Who asked hears of the end when this process is gone, and its descriptors with it.
+                    std::mem::forget(call);
+                    return Ok(());
+                }
+                let answer = self.handle_request(&call.request);
+                call.respond(answer);
+            }
+            if !busy {
+                self.wait(calls, due.saturating_duration_since(now));
+            }
+        }
+    }
+
+    fn wait(&self, calls: &Calls, timeout: Duration) {
+        let of = |descriptor| PollFd::new(descriptor, PollFlags::POLLIN);
+        let mut all = [of(self.tun.as_fd()), of(self.udp.as_fd()), of(calls.as_fd())];
+        // One more, so that it is not a little too early.
+        let millis = u16::try_from(timeout.as_millis() + 1).unwrap_or(u16::MAX);
+        let _ = poll(&mut all, PollTimeout::from(millis));
+    }
+
+    /// From the link to peers. Says whether there may be more.
+    fn forward_outbound(&mut self) -> Result<bool> {
+        for _ in 0..READS_PER_TURN {
+            let Some((header, packet)) = self.tun.read()? else {
+                self.outbox.flush(&mut self.udp);
+                return Ok(false);
+            };
+            let Some(peer) = self.peers.route_packet(packet) else { continue };
+            header.segment(packet, |part| peer.send(part, &mut self.outbox, &mut self.udp));
+        }
+        self.outbox.flush(&mut self.udp);
+        Ok(true)
+    }
+
+    /// From peers to the link. Says whether there may be more.
+    fn forward_inbound(&mut self) -> bool {
+        let mut inbound = Inbound {
+            tun: &self.tun,
+            udp: &mut self.udp,
+            outbox: &mut self.outbox,
+            merger: &mut self.merger,
+            peers: &mut self.peers,
+        };
+        let mut more = true;
+        for _ in 0..READS_PER_TURN {
+            let Some(received) = self.inbox.receive(inbound.udp) else {
+                more = false;
+                break;
+            };
+            received.datagrams.for_each(|datagram| inbound.handle_datagram(received.from, datagram));
+        }
+        self.merger.flush(&mut self.tun.sink());
+        self.outbox.flush(&mut self.udp);
+        more
+    }
+
+    fn handle_request(&mut self, request: &Request) -> Response {
+        match request {
+            Request::Order(order) => self.apply_update(order).map(|()| None).map_err(|error| error.to_string()),
+            Request::State => {
+                let (public_key, listen_port) = (self.peers.public_key(), self.udp.port());
+                Ok(Some(LinkState { public_key: Some(public_key), listen_port, peers: self.peers.state() }))
+            }
+            Request::End => Ok(None),
+        }
+    }
+
+    fn apply_update(&mut self, order: &LinkUpdate) -> Result<()> {
+        if let Some(port) = order.listen_port {
+            self.udp = Udp::open(port)?;
+        }
+        if let Some(key) = &order.private_key {
+            self.peers.set_key(key, &mut self.udp);
+        }
+        for peer in &order.peers {
+            self.peers.apply_update(peer, &mut self.udp);
+        }
+        Ok(())
+    }
+}
+
+/// What a datagram passes.
+struct Inbound<'a> {
+    tun: &'a Tun,
+    udp: &'a mut Udp,
+    outbox: &'a mut Outbox,
+    merger: &'a mut Merger,
+    peers: &'a mut Peers,
+}
+
+impl Inbound<'_> {
+    /// Takes one datagram. What is not from a peer, or damaged, or was here before, is nothing.
+    fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
+        let Some((number, peer)) = self.peers.sender(from, datagram, self.udp) else { return };
+        // Anybody can ask for a proof of an address: that says nothing about where the peer is.
+        let (packet, proves) = match peer.tunnel.decapsulate(Some(from.ip()), datagram, self.merger.spare_buffer()) {
+            TunnResult::Err(_) => return,
+            TunnResult::Done => (None, !is_cookie(datagram)),
+            TunnResult::WriteToNetwork(answer) => {
+                self.udp.send(from, answer, answer.len());
+                (None, !is_cookie(answer))
+            }
+            TunnResult::WriteToTunnelV4(packet, source) => (Some((packet.len(), IpAddr::from(source))), true),
+            TunnResult::WriteToTunnelV6(packet, source) => (Some((packet.len(), IpAddr::from(source))), true),
+        };
+        if proves {
+            peer.endpoint = Some(from);
+        }
+        peer.send_waiting(self.outbox, self.udp);
+        if let Some((length, _)) = packet.filter(|(_, source)| self.peers.allows(number, *source)) {
+            self.merger.push(length, &mut self.tun.sink());
+        }
+    }
+}
+
+/// Whether a message asks to prove an address.
+fn is_cookie(message: &[u8]) -> bool {
+    message.first() == Some(&COOKIE)
+}

@@ -1,0 +1,253 @@
+//! What a backup saves on each server, with which hooks, and how it is checked.
+
+use super::job;
+use crate::{
+    storage::volume::{accessible_from, first_server, is_shared},
+    workload::template::template_of,
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    backup::{
+        PROOF_LABEL, Subject,
+        contents::{Check, Contents, Workload},
+        session::{Capture, Writer},
+    },
+    cluster::server::Liveness,
+    network::request_chain::control_command,
+    plan::{Owner, Placement, Wanted},
+    report::Phase,
+    resource::{Backup, Db, Kind, Spec, backup::Hooks},
+    spec::{ContainerSpec, PodTemplate, Power, Probe},
+    volume::Volume,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The share of one server.
+pub struct Part {
+    /// What its snapshot will hold, without images.
+    pub contents: Contents,
+    /// Its data in groups that have no writer in common, so that each container is frozen only for its own.
+    pub captures: Vec<Capture>,
+}
+
+/// The servers that have data of a subject.
+pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
+    let all = state.servers.keys().cloned();
+    let found: Vec<_> = match subject {
+        Subject::Cluster => all.collect(),
+        Subject::Container(name) | Subject::Job(name) if state.owners.contains_key(name) => {
+            return Err(Error::usage(format!(
+                "{name} is a managed service: back up a database as db/NAME, others with the cluster"
+            )));
+        }
+        Subject::Container(name) => {
+            let plan = state.container_plans.get(name).filter(|_| state.containers.contains_key(name));
+            plan.iter().flat_map(|plan| &plan.placement).map(|at| at.server.clone()).collect()
+        }
+        Subject::Job(name) if state.jobs.contains_key(name) => job_servers(state, name),
+        Subject::Job(_) | Subject::Config(_) | Subject::Secret(_) => Vec::new(),
+        Subject::Db(name) => database(state, name).map(|db| db.server.clone()).into_iter().collect(),
+        Subject::Volume(name) => all.filter(|server| volumes(state, server).contains(name)).collect(),
+    };
+    if found.is_empty() { Err(Error::not_found(format!("there is no {subject} on any server"))) } else { Ok(found) }
+}
+
+/// The servers with volumes of a job. A job without any still needs one server, which saves its settings and image.
+fn job_servers(state: &ClusterState, name: &Name) -> Vec<Name> {
+    let homes = job::homes(state, name);
+    let has_data = |server: &&Name| {
+        homes.values().any(|home| home == *server) || !job::volumes(state, name, server, &volumes(state, server)).is_empty()
+    };
+    let found: Vec<_> = state.servers.keys().filter(has_data).cloned().collect();
+    let any = state.servers.keys().min_by_key(|server| state.liveness(server) != Liveness::Alive);
+    if found.is_empty() { any.into_iter().cloned().collect() } else { found }
+}
+
+/// The managed database of this name.
+pub fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
+    match &state.records.get(Kind::Db, name)?.spec {
+        Spec::Db(db) => Some(db),
+        _ => None,
+    }
+}
+
+/// The volumes that a server saves. A database's replica is left out, because it is rebuilt from the primary.
+fn volumes(state: &ClusterState, server: &Name) -> BTreeSet<String> {
+    let mut all = state.reports.get(server).map(|report| report.usage.volumes.clone()).unwrap_or_default();
+    all.retain(|name| !state.volumes.contains_key(name));
+    let recorded =
+        state.volumes.values().filter(|volume| !volume.deleting && saving_server(state, volume).as_ref() == Some(server));
+    all.extend(recorded.map(|volume| volume.name.clone()));
+    for record in state.records.of_kind(Kind::Db).filter(|record| matches!(&record.spec, Spec::Db(db) if db.server != *server)) {
+        all.remove(&api::primitives::name::database_volume(&record.name));
+    }
+    all
+}
+
+/// The server that saves a volume with a record. For a shared one it is that of a user, who can be frozen there.
+fn saving_server(state: &ClusterState, volume: &Volume) -> Option<Name> {
+    let (servers, user) = (accessible_from(state, volume)?, first_server(state, &volume.name));
+    let best = servers.iter().min_by_key(|server| (state.liveness(server) != Liveness::Alive, Some(*server) != user));
+    // A volume that no server reaches has to fail the run, and not be left out.
+    best.or(state.servers.keys().next_back()).cloned()
+}
+
+/// The template of an instance.
+pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, at: &Placement) -> Option<&'a Arc<PodTemplate>> {
+    match owner {
+        Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
+        Owner::Job(name) => template_of(state.jobs.get(name)?, at.revision),
+    }
+}
+
+/// The digests of a template's images.
+pub fn digests(template: &PodTemplate) -> impl Iterator<Item = String> {
+    template.containers.iter().filter_map(|member| member.image.digest.clone())
+}
+
+/// The images that a restore or a proof needs.
+pub fn images(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Part>) -> BTreeSet<String> {
+    if *subject != Subject::Cluster {
+        let all = parts.values().flat_map(|part| &part.contents.workloads);
+        let started = all.filter(|one| one.spec.is_some() || !one.checks.is_empty()).map(|one| &one.template);
+        let own = if let Subject::Job(name) = subject { job::template(state, name) } else { None };
+        return started.chain(own).flat_map(|template| digests(template)).collect();
+    }
+    let jobs = state.jobs.values().flat_map(|job| job.history.iter().map(|old| &old.template).chain([&job.template]));
+    let used = state.containers.values().map(|spec| &spec.template).chain(jobs).flat_map(|template| digests(template));
+    state.images.values().filter(|image| image.unusable.is_none()).map(|image| image.digest.clone()).chain(used).collect()
+}
+
+/// The share of a server.
+pub fn part(state: &ClusterState, backup: &Backup, server: &Name) -> Part {
+    let mut volumes = volumes(state, server);
+    match &backup.subject {
+        Subject::Cluster => {}
+        Subject::Container(name) => {
+            let mounted = state.containers.get(name).into_iter().flat_map(|spec| spec.template.volumes());
+            volumes = mounted.filter(|own| volumes.contains(*own) || is_shared(state, own)).map(str::to_owned).collect();
+        }
+        Subject::Job(name) => volumes = job::volumes(state, name, server, &volumes),
+        other => volumes = other.volume().into_iter().collect(),
+    }
+    let survey = Survey { state, backup, volumes: &volumes };
+    let here = state.placements().filter(|(_, at)| at.server == *server && at.wanted == Wanted::Run);
+    let found: Vec<_> = here.filter_map(|(owner, at)| survey.instance(owner, at)).collect();
+    let captures = survey.captures(&found);
+    let workloads = found.into_iter().map(|(workload, _)| workload).collect();
+    let records = volumes.iter().filter_map(|name| Some((name.clone(), state.volumes.get(name)?.created))).collect();
+    Part { contents: Contents { volumes, workloads, records, ..Contents::default() }, captures }
+}
+
+struct Survey<'a> {
+    state: &'a ClusterState,
+    backup: &'a Backup,
+    volumes: &'a BTreeSet<String>,
+}
+
+impl Survey<'_> {
+    fn instance(&self, owner: Owner<'_>, at: &Placement) -> Option<(Workload, Writer)> {
+        let template = template(self.state, owner, at).filter(|template| !template.labels.contains_key(PROOF_LABEL))?;
+        let (template, spec) =
+            (&self.with_anonymous_volumes(template, &owner.instance_name(at), &at.server), self.saved_spec(owner, at));
+        let mut mounts = template.containers.iter().flat_map(|member| &member.mounts);
+        if spec.is_none() && !mounts.any(|mount| !mount.read_only && self.volumes.contains(&mount.source)) {
+            return None;
+        }
+        // Another container that shares a volume with the subject is only frozen, with its own hooks.
+        let is_subject = match &self.backup.subject {
+            Subject::Container(_) => spec.is_some(),
+            Subject::Job(name) => owner == Owner::Job(name),
+            _ => true,
+        };
+        let Hooks { before, after, check } = self.hooks(template, is_subject);
+        let checks = if is_subject { self.checks(owner, template, check.as_deref()) } else { Vec::new() };
+        let (name, [before, after]) = (owner.instance_name(at), [before, after].map(|hook| Hooks::arguments(&hook?)));
+        let writer = Writer { id: at.id, name: name.clone(), files: spec.is_some(), before, after };
+        Some((Workload { name, id: at.id, template: Arc::clone(template), spec, checks }, writer))
+    }
+
+    /// The template with the anonymous volumes of a job's instance as mounts, so that they are frozen and checked like named ones.
+    fn with_anonymous_volumes(&self, template: &PodTemplate, instance: &str, server: &Name) -> Arc<PodTemplate> {
+        let mut template = template.clone();
+        for member in &mut template.containers {
+            let anonymous = crate::storage::locality::instance_volumes(self.state, instance, server, member);
+            member.mounts.extend(anonymous);
+        }
+        Arc::new(template)
+    }
+
+    /// The spec of a container whose own files are saved. One that has ended must not run again after a restore.
+    fn saved_spec(&self, owner: Owner<'_>, at: &Placement) -> Option<ContainerSpec> {
+        let Owner::Container(name) = owner else { return None };
+        let spec = self.state.containers.get(name).filter(|spec| match &self.backup.subject {
+            Subject::Cluster => !spec.remove_on_exit && !self.state.owners.contains_key(name),
+            subject => *subject == Subject::Container(name.clone()),
+        })?;
+        let has_ended = self.state.report_of(at).is_some_and(|report| report.phase == Phase::Exited);
+        Some(ContainerSpec { power: if has_ended { Power::Off } else { spec.power }, ..ContainerSpec::clone(spec) })
+    }
+
+    /// Those of the backup, else of the container's labels, else of its image's.
+    fn hooks(&self, template: &PodTemplate, is_subject: bool) -> Hooks {
+        let image = digests(template).next().and_then(|digest| self.state.images.values().find(|image| image.digest == digest));
+        let hook = |given: &Option<String>, label: &str| {
+            given
+                .as_ref()
+                .filter(|_| is_subject)
+                .or(template.labels.get(label))
+                .or_else(|| image?.config.labels.get(label))
+                .cloned()
+        };
+        let Hooks { before, after, check } = &self.backup.hooks;
+        Hooks {
+            before: hook(before, "roost.backup.before"),
+            after: hook(after, "roost.backup.after"),
+            check: hook(check, "roost.backup.check"),
+        }
+    }
+
+    fn checks(&self, owner: Owner<'_>, template: &PodTemplate, check_hook: Option<&str>) -> Vec<Check> {
+        let Some(given) = check_hook.map(Hooks::arguments) else {
+            return self.database_checks(owner).unwrap_or_else(|| self.health_check(template).into_iter().collect());
+        };
+        let with = |command| self.database_checks(owner).into_iter().flatten().chain([Check::Command(command)]).collect();
+        given.map(with).unwrap_or_default()
+    }
+
+    /// The engine starts, and reads every row.
+    fn database_checks(&self, owner: Owner<'_>) -> Option<Vec<Check>> {
+        let dumps = database(self.state, owner.name())?.databases.iter().map(|name| control_command(&["dump", name]));
+        Some([control_command(&["ready"])].into_iter().chain(dumps).map(Check::Command).collect())
+    }
+
+    /// Many programs cannot become healthy without a network, and would keep a whole cluster's proof red.
+    fn health_check(&self, template: &PodTemplate) -> Option<Check> {
+        let is_whole = template.dangerous_flags().is_empty() && template.volumes().all(|volume| self.volumes.contains(volume));
+        let main = template.containers.first().filter(|_| is_whole && self.backup.subject != Subject::Cluster)?;
+        match &main.checks().next()?.probe {
+            Probe::Command(command) => Some(Check::Command(command.clone())),
+            Probe::Tcp(port) | Probe::Http { port, .. } | Probe::Grpc { port, .. } => Some(Check::Port(*port)),
+            Probe::Off => None,
+        }
+    }
+
+    fn captures(&self, found: &[(Workload, Writer)]) -> Vec<Capture> {
+        let empty = || Capture { limit: self.backup.hook_timeout, ..Capture::default() };
+        let mut all: Vec<_> = self.volumes.iter().map(|name| Capture { volumes: [name.clone()].into(), ..empty() }).collect();
+        for (workload, writer) in found {
+            let mut joined = Capture { writers: vec![writer.clone()], ..empty() };
+            for other in all.extract_if(.., |other| workload.template.volumes().any(|name| other.volumes.contains(name))) {
+                joined.volumes.extend(other.volumes);
+                joined.writers.extend(other.writers);
+            }
+            all.push(joined);
+        }
+        let recorded = |name: &String| Some((name.clone(), self.state.volumes.get(name)?.storage.clone()));
+        all.iter_mut().for_each(|capture| capture.storage = capture.volumes.iter().filter_map(recorded).collect());
+        all
+    }
+}

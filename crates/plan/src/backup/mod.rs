@@ -1,0 +1,55 @@
+//! Decisions about backups: when one is due, what it saves, what has expired, and how it is restored.
+
+pub mod consolidate;
+pub mod contents;
+mod hold;
+pub mod job;
+pub mod omitted;
+pub mod path;
+pub mod restored_container;
+pub mod retention;
+
+use api::{
+    Span, Timestamp,
+    backup::{Outcome, Status},
+    resource::Backup,
+};
+
+/// A failed run is repeated after this time, unless the schedule is sooner.
+const RETRY_DELAY: Span = Span::seconds(900);
+
+/// When the next run is due. Runs that were missed are made up for by one.
+pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
+    match &status.run {
+        None => Timestamp(0),
+        Some(Outcome { at, took, error: Some(_), .. }) => at.after(*took).after(spec.every.min(RETRY_DELAY)),
+        Some(last) => last.at.after(spec.every),
+    }
+}
+
+/// Whether the newest restore point should be proven now.
+pub fn is_proof_due(spec: &Backup, status: &Status) -> bool {
+    let is_after =
+        |saved: Timestamp, last: &Outcome| saved > last.at && (last.error.is_some() || saved.since(last.at) >= spec.prove_every);
+    status.saved.is_some_and(|saved| status.proof.as_ref().is_none_or(|last| is_after(saved, last)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::{Error, backup::Subject};
+
+    #[test]
+    fn failures_are_retried_before_the_schedule_says_so() {
+        let spec = Backup { prove_every: Span(50), ..Backup::new(Subject::Cluster, "/b".into()) };
+        let status = |error: Option<Error>, saved| {
+            let last = Some(Outcome { at: Timestamp(10), error, ..Outcome::default() });
+            Status { run: last.clone(), proof: last, saved: Some(Timestamp(saved)), ..Status::default() }
+        };
+        let failed = || Some(Error::failed("no"));
+        assert_eq!(next_run(&spec, &status(None, 10)), Timestamp(10).after(spec.every));
+        assert_eq!(next_run(&spec, &status(failed(), 10)), Timestamp(10).after(RETRY_DELAY));
+        let cases = [status(None, 59), status(None, 60), status(failed(), 9), status(failed(), 11)];
+        assert_eq!(cases.map(|status| is_proof_due(&spec, &status)), [false, true, false, true]);
+    }
+}

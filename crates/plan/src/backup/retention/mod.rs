@@ -1,0 +1,94 @@
+//! Decides which snapshots of a backup have expired.
+//!
+//! The rules by count and by period are those of `restic forget`. Holds ([`super::hold`]) come on top of them.
+
+use super::hold::{self, Finding, Inventory};
+use api::{
+    Timestamp,
+    backup::{Hold, Period, Point, ResticSnapshot, Series, Status},
+    resource::Backup,
+};
+use std::collections::BTreeSet;
+
+/// The outcome of retention.
+#[derive(Debug)]
+pub struct Expiry {
+    /// The ids of the snapshots to remove.
+    pub expired: Vec<String>,
+    /// The holds in force, oldest first.
+    pub held: Vec<Hold>,
+}
+
+/// Everything that retention depends on, beside the snapshots.
+#[derive(Clone, Copy)]
+pub struct Retention<'a> {
+    /// Only snapshots of this series expire.
+    pub series: &'a Series,
+    /// The numbers of points to keep.
+    pub spec: &'a Backup,
+    /// The last proven point, and the holds that were released.
+    pub status: &'a Status,
+    /// Points from after this time were made with a wrong clock. They stay, and displace no others.
+    pub now: Timestamp,
+}
+
+impl Retention<'_> {
+    /// Applies the rules. Incomplete points never displace complete ones, and the last proven point stays.
+    pub fn apply(self, snapshots: &[ResticSnapshot]) -> Expiry {
+        let own = Point::from_snapshots(snapshots).into_iter().filter(|point| point.series == *self.series);
+        let (points, future): (Vec<_>, Vec<_>) = own.partition(|point| point.time <= self.now);
+        let complete: Vec<_> = points.iter().rev().filter(|point| point.complete).map(|point| point.time).collect();
+        let mut kept = retained_by_policy(&complete, self.spec);
+        let proven = points.iter().filter(|point| self.status.proven_point.as_ref() == Some(&point.id));
+        kept.extend(points.iter().rev().take(self.spec.keep as usize).chain(proven).chain(&future).map(|point| point.time));
+        let inventories: Vec<_> = points.iter().map(|point| Inventory::new(point, snapshots)).collect();
+        let findings = self.findings(&inventories);
+        kept.extend(findings.iter().map(|finding| finding.hold.time));
+        keep_witnesses(&mut kept, &inventories, &findings);
+        let is_expired =
+            |saved: &&ResticSnapshot| saved.run().is_some_and(|(time, own)| own == *self.series && !kept.contains(&time));
+        Expiry {
+            expired: snapshots.iter().filter(is_expired).map(|saved| saved.id.clone()).collect(),
+            held: findings.into_iter().map(|finding| finding.hold).collect(),
+        }
+    }
+
+    fn findings<'p>(self, inventories: &[Inventory<'p>]) -> Vec<Finding<'p>> {
+        let mut all = hold::find_losses(&inventories.iter().collect::<Vec<_>>());
+        all.retain(|Finding { hold, .. }| Some(hold.time) > self.status.released && hold.until.is_none_or(|end| end > self.now));
+        let holds: Vec<_> = all.iter().map(|finding| finding.hold.clone()).collect();
+        all.retain(|finding| !hold::is_superseded(&finding.hold, &holds));
+        all
+    }
+}
+
+/// Holds are derived from the repository in every run. So the point that shows a loss stays when no other kept point shows it,
+/// for example after an emptied volume has filled up again.
+fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>], findings: &[Finding<'_>]) {
+    // Each round but the last keeps one more witness.
+    for _ in findings {
+        let remaining = hold::find_losses(&inventories.iter().filter(|one| kept.contains(&one.point.time)).collect::<Vec<_>>());
+        let is_forgotten = |finding: &&Finding<'_>| {
+            !kept.contains(&finding.witness.time) && remaining.iter().all(|other| other.hold != finding.hold)
+        };
+        let Some(forgotten) = findings.iter().find(is_forgotten) else { return };
+        kept.insert(forgotten.witness.time);
+    }
+}
+
+/// The times that the counts of a backup keep. `times` is ordered newest first.
+///
+/// Each count keeps the newest point of that many periods. Periods without a point are not counted. If a count is not used up,
+/// it keeps the oldest point too.
+fn retained_by_policy(times: &[Timestamp], spec: &Backup) -> BTreeSet<Timestamp> {
+    let mut kept: BTreeSet<_> = times.iter().copied().take(spec.keep as usize).collect();
+    for (period, count) in [(Period::Day, spec.keep_daily), (Period::Week, spec.keep_weekly), (Period::Month, spec.keep_monthly)]
+    {
+        let periods = times.chunk_by(|newer, older| period.number(*newer) == period.number(*older));
+        kept.extend(periods.filter_map(<[_]>::first).chain(times.last()).take(count as usize));
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,398 @@
+//! Why something is as it is, in words: for `roost why`.
+
+use crate::{
+    network::dns_names::address,
+    planner::{
+        cluster_view::{ClusterView, ObservedState},
+        propose::{Drafts, build_fleet},
+    },
+    schedule::{ADD_SERVER, PlacementFailure, summary},
+    workload::{
+        container,
+        job::{self, Groups, Job, PlacementInputs},
+        start_order,
+        template::{effective_revision, is_completed, template_of},
+        workloads,
+    },
+};
+use api::{
+    ClusterState, Error, Name, Result, Target, Timestamp,
+    cluster::server::Liveness,
+    plan::{JobPlan, Placement, RolloutState, Wanted},
+    report::{InstanceReport, Phase},
+    spec::{ContainerSpec, JobSpec, StartDependency},
+    view::Explanation,
+};
+use std::net::Ipv4Addr;
+
+/// Explains a container, a job, one instance of a job (there or missing), or a server. Fails with `NotFound` when there is no
+/// such thing.
+pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Explanation> {
+    let view = ClusterView::new(state, now);
+    if let Some(server) = target.server.as_ref().filter(|server| view.index(server).is_none()) {
+        return Err(no_server(state, server));
+    }
+    let name = &target.name;
+    let answer = match (state.jobs.get(name), state.containers.get(name), view.index(name), target.slot) {
+        (Some(spec), _, _, Some(slot)) => explain_slot(&view, spec, slot),
+        (Some(spec), _, _, None) => Ok(explain_job(&view, spec)),
+        (None, Some(spec), _, None) => explain_container_target(&view, spec, target),
+        (None, None, Some(index), None) => Ok(explain_server(&view, index)),
+        (None, Some(_), _, Some(_)) => {
+            Err(Error::not_found(format!("{name} is a container, not a job: it has no instance {target}")))
+        }
+        _ => Err(not_found(state, name)),
+    };
+    answer.map(|why| crate::resource::db::clients::explain::with_refusals(state, target, why))
+}
+
+/// What helps a container, or an instance of a job, that finds no place.
+pub fn remedy(state: &ClusterState, target: &Target, now: Timestamp) -> Option<String> {
+    let view = ClusterView::new(state, now);
+    match (state.jobs.get(&target.name), state.containers.get(&target.name), target.slot) {
+        (Some(spec), _, Some(slot)) => placement_failure(&view, Job { spec, plan: &plan_of(state, &spec.name) }, slot).fix,
+        (_, Some(spec), None) => container::explain_unplaced(&view, &build_fleet(&view, &Drafts::default(), 0), spec).fix,
+        _ => None,
+    }
+}
+
+fn no_server(state: &ClusterState, server: &Name) -> Error {
+    Error::not_found(format!("no server {server}")).suggest(server.as_str(), state.servers.keys().map(Name::as_str))
+}
+
+fn not_found(state: &ClusterState, name: &Name) -> Error {
+    if state.job_plans.contains_key(name) || state.container_plans.contains_key(name) {
+        return Error::not_found(format!("{name} was removed; its last instances are going"));
+    }
+    Error::not_found(format!("no container, job or server {name}")).hint("see: roost ls")
+}
+
+fn plan_of(state: &ClusterState, job: &Name) -> JobPlan {
+    state.job_plans.get(job).map(|plan| plan.as_ref().clone()).unwrap_or_default()
+}
+
+/// One instance of a job.
+fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Explanation> {
+    let display = format!("{}/{slot}", spec.name);
+    let plan = plan_of(view.state, &spec.name);
+    let own: Vec<&Placement> = plan.placements.iter().filter(|placement| placement.slot == slot).collect();
+    let newest = |wanted: &dyn Fn(Wanted) -> bool| own.iter().filter(|one| wanted(one.wanted)).max_by_key(|one| one.id).copied();
+    if slot > spec.count {
+        return explain_surplus_slot(view, spec, slot, newest(&|_| true));
+    }
+    let done = is_completed(&plan, slot, effective_revision(spec, Some(&plan)));
+    if done && !own.iter().any(|one| one.wanted == Wanted::Run) {
+        return Ok(Explanation {
+            answer: format!("{display} has done its work, and its instance is gone"),
+            facts: Vec::new(),
+            fix: None,
+        });
+    }
+    let waits = plan.waiting.iter().any(|waiting| waiting.slot == slot);
+    Ok(match newest(&|wanted| wanted == Wanted::Run).filter(|_| !waits) {
+        Some(one) => {
+            let mut why = explain_placed(view, &display, one);
+            why.facts.extend(own.iter().filter(|other| other.id != one.id).map(|other| describe_other_instance(view, other)));
+            why.facts.extend(leaving_facts(view, spec, &plan, one));
+            why.facts.extend(rollout_fact(spec, &plan));
+            why
+        }
+        None => explain_waiting_slot(view, Job { spec, plan: &plan }, slot),
+    })
+}
+
+/// A slot that the job does not ask for: on its way out, or not there.
+fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last: Option<&Placement>) -> Result<Explanation> {
+    let (name, count) = (&spec.name, spec.count);
+    let display = format!("{name}/{slot}");
+    let fix = format!("roost job scale {name} {slot}");
+    let Some(last) = last else {
+        let error = Error::not_found(format!("{display} does not exist: job {name} asks for {count}"));
+        return Err(error.hint(format!("have more: {fix}")));
+    };
+    let answer = format!("{display} is leaving: job {name} asks for {count}");
+    Ok(Explanation { answer, facts: vec![describe_other_instance(view, last)], fix: Some(fix) })
+}
+
+/// An instance that waits: for its pause after a failure, for its turn, or for a place.
+fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_>, slot: u32) -> Explanation {
+    let display = &*format!("{}/{slot}", spec.name);
+    let mut facts: Vec<String> = plan
+        .placements
+        .iter()
+        .filter(|placement| placement.slot == slot)
+        .map(|placement| describe_other_instance(view, placement))
+        .collect();
+    facts.extend(rollout_fact(spec, plan));
+    let failures = plan.failures.iter().find(|failures| failures.slot == slot);
+    if let Some(failures) = failures.filter(|failures| view.now < job::retry_at(failures)) {
+        let next = job::retry_at(failures).since(view.now);
+        let answer = format!("{display} is waiting: it failed {}, next try in {next}", times(failures.count));
+        facts.extend(last_failure(plan));
+        return Explanation { answer, facts, fix: Some(format!("roost logs {display}")) };
+    }
+    let template = template_of(spec, effective_revision(spec, Some(plan))).unwrap_or(&spec.template);
+    if let Some(after) = start_order::unmet_dependency(view, template) {
+        return explain_dependency(view, display, after, facts);
+    }
+    let PlacementFailure { reasons, fix } = placement_failure(view, job, slot);
+    if let Some(home) = plan.homes.iter().find(|home| home.slot == slot).filter(|home| !view.is_up(&home.server)) {
+        let server = &home.server;
+        let fix = match crate::storage::volume::local(view.state, template).find(|name| view.state.volumes.contains_key(*name)) {
+            Some(volume) => format!("bring {server} back, or see: roost volume show {volume}"),
+            None => format!("bring {server} back, or give that data up: roost job start-empty {display}"),
+        };
+        let answer = format!("{display} is waiting for {server}, which has its data: {}", summary(&reasons));
+        return Explanation { answer, facts: [reasons, facts].concat(), fix: Some(fix) };
+    }
+    if reasons.is_empty() || reasons.len() == view.servers.len() && reasons.iter().all(String::is_empty) {
+        return Explanation { answer: format!("{display} is about to be placed"), facts, fix: None };
+    }
+    explain_server_limit(view, spec, display, &reasons).unwrap_or_else(|| {
+        let answer = format!("{display} is waiting: {}", summary(&reasons));
+        Explanation { answer, facts: [reasons, facts].concat(), fix }
+    })
+}
+
+fn explain_dependency(view: &ClusterView<'_>, display: &str, after: &StartDependency, facts: Vec<String>) -> Explanation {
+    let answer = format!("{display} is waiting: {}", start_order::waiting_reason(view, after));
+    Explanation { answer, facts, fix: Some(format!("see: roost why {}", after.name)) }
+}
+
+/// The sentence for a job that `per_server` holds back.
+fn explain_server_limit(view: &ClusterView<'_>, spec: &JobSpec, display: &str, reasons: &[String]) -> Option<Explanation> {
+    let up = view.servers.iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining).count();
+    let (name, count) = (&spec.name, spec.count);
+    let most = spec.placement.per_server.filter(|most| u64::from(*most) * (up as u64) < u64::from(count))?;
+    let servers = if up == 1 { "1 server is up".to_owned() } else { format!("{up} servers are up") };
+    let answer =
+        format!("{display} is waiting: job {name} asks for {count}, at most {most} per server (-r {most}), and {servers}");
+    let enough = count.div_ceil(u32::try_from(up).unwrap_or(u32::MAX).max(1));
+    let fix = format!("roost job scale {name} {count} --per-server {enough}, or {ADD_SERVER}");
+    Some(Explanation { answer, facts: reasons.to_vec(), fix: Some(fix) })
+}
+
+fn times(count: u32) -> String {
+    if count == 1 { "once".to_owned() } else { format!("{count} times in a row") }
+}
+
+/// The address that leads to an instance.
+fn instance_address(view: &ClusterView<'_>, one: &Placement) -> Option<Ipv4Addr> {
+    let mut all = workloads(view.state).flat_map(|own| own.placements().iter().map(move |placement| (own, placement)));
+    let (workload, _) = all.find(|(_, placement)| placement.id == one.id)?;
+    address(view.state, workload.template_of(one)?, one)
+}
+
+/// An instance that is placed and shall run.
+fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Explanation {
+    let (server, address) = (&one.server, instance_address(view, one).unwrap_or(one.address));
+    let report = view.report(one);
+    let state = match (view.observe(one), report) {
+        (ObservedState::NoServer, _) => format!("was on {server}, which is no longer in the cluster"),
+        (ObservedState::Lost, _) => format!("is on {server}, which is lost: nobody knows how it is"),
+        (ObservedState::Serving, _) => format!("runs on {server} at {address}, healthy"),
+        (ObservedState::Unhealthy, _) => format!("runs on {server} at {address}, unhealthy"),
+        (ObservedState::Ended | ObservedState::Completed, Some(report)) => format!("{} on {server}", describe_exit(report)),
+        (_, Some(report)) => format!("{} on {server} at {address}", describe_phase(report)),
+        (_, None) => format!("is placed on {server} at {address}, and its agent has not begun it yet"),
+    };
+    let mut facts = vec![format!("placed {} ago: {}", view.now.since(one.placed), one.reason)];
+    facts.extend(report.and_then(|report| report.message.clone()));
+    facts.extend(report.into_iter().flat_map(|report| report.last_lines.iter().cloned()));
+    facts.extend(server_fact(view, server));
+    Explanation { answer: format!("{display} {state}"), facts, fix: None }
+}
+
+fn describe_exit(report: &InstanceReport) -> String {
+    let how = if report.phase == Phase::Failed { "failed" } else { "has ended" };
+    report.exit_code.map_or_else(|| how.to_owned(), |code| format!("{how} with exit code {code}"))
+}
+
+fn describe_phase(report: &InstanceReport) -> &'static str {
+    match report.phase {
+        Phase::Pending => "waits for its turn",
+        Phase::Pulling => "is fetching its image",
+        Phase::Starting => "is starting",
+        Phase::Running => "runs, and its first checks are not through,",
+        Phase::Frozen => "is frozen",
+        Phase::BackOff => "ended and will be started again after a pause",
+        Phase::Stopping => "is being stopped",
+        Phase::Exited => "has ended",
+        Phase::Failed => "failed",
+    }
+}
+
+fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
+    let seen = view.server(server)?;
+    match seen.liveness {
+        Liveness::Lost => Some(format!("{server} is lost")),
+        Liveness::AgentAway => Some(format!("{server}: its agent is silent, its machine answers; nothing is moved for a while")),
+        Liveness::Unknown => Some(format!("{server} has not been heard of since the control plane started")),
+        Liveness::Alive => seen.spec.draining.then(|| format!("{server} is draining")),
+    }
+}
+
+/// Another instance of the same slot.
+fn describe_other_instance(view: &ClusterView<'_>, other: &Placement) -> String {
+    let what = match (other.wanted, view.observe(other)) {
+        (Wanted::Run, ObservedState::Lost) => "stays planned until there is another place for it",
+        (Wanted::Run, _) => "runs until its replacement serves",
+        (Wanted::Drain, _) => "is out of names and routes and waits for its last connections",
+        (Wanted::Stop, _) => "is being stopped and removed",
+    };
+    format!("instance {} on {} at {} (revision {}) {what}", other.id, other.server, other.address, other.revision)
+}
+
+/// Why no server takes another instance of a slot.
+fn placement_failure(view: &ClusterView<'_>, job: Job<'_>, slot: u32) -> PlacementFailure {
+    let ground = PlacementInputs { view, fleet: &build_fleet(view, &Drafts::default(), 0), groups: &Groups::from_view(view) };
+    job::explain_unplaced(ground, job, slot)
+}
+
+/// Why an instance that should leave its server is still there.
+fn leaving_facts(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan, one: &Placement) -> Vec<String> {
+    let groups = Groups::from_view(view);
+    let Some(cause) = job::eviction_reason(view, &groups, spec, one) else { return Vec::new() };
+    let reasons = placement_failure(view, Job { spec, plan }, one.slot);
+    vec![format!("it has to leave ({cause}) and stays until there is another place: {}", summary(&reasons.reasons))]
+}
+
+fn rollout_fact(spec: &JobSpec, plan: &JobPlan) -> Option<String> {
+    let rollout = plan.rollout.as_ref().filter(|rollout| rollout.to == spec.revision)?;
+    let because = rollout.message.as_deref().map(|message| format!(": {message}")).unwrap_or_default();
+    match rollout.state {
+        RolloutState::Done => None,
+        RolloutState::Running => Some(format!("an upgrade from revision {} to {} is under way", rollout.from, rollout.to)),
+        RolloutState::RollingBack => {
+            Some(format!("revision {} failed, {} is being brought back{because}", rollout.to, rollout.from))
+        }
+        RolloutState::RolledBack => Some(format!("revision {} failed, {} runs again{because}", rollout.to, rollout.from)),
+    }
+}
+
+fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
+    let plan = plan_of(view.state, &spec.name);
+    let healthy = crate::network::dns_names::routable_by_slot(view, &plan.placements).len();
+    let (name, count) = (&spec.name, spec.count);
+    let revision = effective_revision(spec, Some(&plan));
+    let mut facts: Vec<String> = rollout_fact(spec, &plan).into_iter().collect();
+    let mut slots_by_reason = std::collections::BTreeMap::<String, Vec<u32>>::new();
+    for waiting in &plan.waiting {
+        slots_by_reason.entry(summary(&waiting.reasons)).or_default().push(waiting.slot);
+    }
+    facts.extend(slots_by_reason.iter().map(|(reasons, slots)| format!("{} waiting: {reasons}", list_slots(name, slots))));
+    let bad = |one: &&Placement| {
+        one.wanted == Wanted::Run
+            && !matches!(view.observe(one), ObservedState::Serving | ObservedState::Lost | ObservedState::Completed)
+    };
+    let bad = plan.placements.iter().filter(bad).take(MAX_LISTED_INSTANCES);
+    facts.extend(bad.map(|one| {
+        let said = view.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
+        explain_placed(view, &format!("{name}/{}", one.slot), one).answer + &said.unwrap_or_default()
+    }));
+    facts.extend(last_failure(&plan));
+    let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !waiting.paused);
+    let fix = placeless.and_then(|waiting| placement_failure(view, Job { spec, plan: &plan }, waiting.slot).fix);
+    Explanation { answer: format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"), facts, fix }
+}
+
+/// How the instance that failed last has ended, and its last lines.
+fn last_failure(plan: &JobPlan) -> impl Iterator<Item = String> {
+    let lines = plan.last_failure.iter().flat_map(|failure| failure.lines()).enumerate();
+    lines.map(|(at, line)| if at == 0 { format!("failed last: {line}") } else { format!("  {line}") })
+}
+
+/// Instances named one by one in an answer.
+const MAX_LISTED_INSTANCES: usize = 10;
+
+fn format_instance_count(count: u32) -> String {
+    if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") }
+}
+
+fn list_slots(name: &Name, slots: &[u32]) -> String {
+    let named: Vec<String> = slots.iter().take(MAX_LISTED_INSTANCES).map(|slot| format!("{name}/{slot}")).collect();
+    let more = slots.len() - named.len();
+    if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
+}
+
+fn explain_container_target(view: &ClusterView<'_>, spec: &ContainerSpec, target: &Target) -> Result<Explanation> {
+    let plan = view.state.container_plans.get(&spec.name);
+    let one = plan.and_then(|plan| plan.placement.as_ref());
+    if let (Some(asked), Some(one)) = (&target.server, one.filter(|one| Some(&one.server) != target.server.as_ref())) {
+        return Err(Error::not_found(format!("{} is on {}, not on {asked}", spec.name, one.server)));
+    }
+    Ok(explain_container(view, spec, one))
+}
+
+fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&Placement>) -> Explanation {
+    let name = &spec.name;
+    if let Some(after) = start_order::unmet_dependency(view, &spec.template).filter(|_| one.is_none()) {
+        return explain_dependency(view, name.as_str(), after, Vec::new());
+    }
+    let Some(one) = one.filter(|one| one.wanted == Wanted::Run) else {
+        let PlacementFailure { reasons, fix } = match one {
+            Some(old) => {
+                let reason = format!("its predecessor of the same name is still being removed on {}", old.server);
+                PlacementFailure { reasons: vec![reason], fix: None }
+            }
+            None => container::explain_unplaced(view, &build_fleet(view, &Drafts::default(), 0), spec),
+        };
+        if reasons.is_empty() {
+            return Explanation { answer: format!("{name} is about to be placed"), facts: Vec::new(), fix: None };
+        }
+        return Explanation { answer: format!("{name} is waiting: {}", summary(&reasons)), fix, facts: reasons };
+    };
+    let mut why = explain_placed(view, name.as_str(), one);
+    let moved = view.server(&one.server).is_some_and(|server| server.spec.draining || server.liveness == Liveness::Lost);
+    if moved {
+        why.facts.extend(
+            crate::storage::volume::local(view.state, &spec.template)
+                .map(|volume| format!("volume {volume} is on {}", one.server)),
+        );
+    }
+    let has_copies = |name| view.state.volumes.get(name).is_some_and(|volume| volume.replication.is_some());
+    if moved && !spec.template.volumes().any(has_copies) {
+        why.facts.push(format!("{name} is a container of its own: it keeps its place and its files, and is not moved by itself"));
+        let lost = view.server(&one.server).is_some_and(|server| server.liveness == Liveness::Lost);
+        why.fix = Some(match lost {
+            true if crate::resource::db::has_replica(view.state, name) => {
+                format!("start {} again, or make sure that it is off and use the replica: roost db promote {name}", one.server)
+            }
+            true => format!("start {} again: {name} comes back with it, and with its files", one.server),
+            false => format!("make it a job, which is, once it is stopped: roost stop {name} && roost job add {name} 1"),
+        });
+        why.fix = crate::resource::proxy::instances::removal_hint(view.state, name).or(why.fix);
+    }
+    why
+}
+
+fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
+    let seen = &view.servers[index];
+    let name = &seen.spec.name;
+    let fleet = build_fleet(view, &Drafts::default(), 0);
+    let host = &fleet.hosts[index];
+    let lone = crate::network::routes::placed_containers(view.state).filter(|(_, one)| one.server == *name).count();
+    let state = match (seen.liveness, seen.spec.draining) {
+        (Liveness::Alive, false) => "is up".to_owned(),
+        (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
+        (Liveness::Lost, _) => "is lost: nothing was heard of it, and its instances are replaced elsewhere".to_owned(),
+        (Liveness::AgentAway, _) => {
+            "has a silent agent on a machine that answers: it keeps what it has and gets nothing new".to_owned()
+        }
+        (Liveness::Unknown, _) => {
+            "has not been heard of since the control plane started: nothing is decided about it yet".to_owned()
+        }
+    };
+    let facts = &seen.spec.facts;
+    let mut lines = vec![
+        format!("{} placed", format_instance_count(host.instances)),
+        format!("{} of {} reserved", api::Bytes(host.reserved.memory), facts.memory),
+        format!("{} of {} cores reserved", api::Cpu(host.reserved.cpu), facts.cpu),
+    ];
+    if lone > 0 && seen.spec.draining {
+        lines.push(format!("{lone} of them are containers of their own, which a drain does not move"));
+    }
+    lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
+    let fix = seen.spec.draining.then(|| format!("roost server undrain {name}"));
+    Explanation { answer: format!("{name} {state}"), facts: lines, fix }
+}

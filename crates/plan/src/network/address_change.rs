@@ -1,0 +1,43 @@
+//! Gives a placed container the static address that its spec asks for. It stays the same instance, so it keeps its files.
+
+use crate::{
+    network::{address::is_usable, lease::set_plan},
+    planner::proposal::{Proposal, apply},
+};
+use api::{
+    ClusterState, Name,
+    plan::{ContainerPlan, Placement, Wanted},
+};
+use std::{collections::HashSet, net::Ipv4Addr};
+
+/// Adds the new addresses to a proposal. A container keeps its old one while another has the new one.
+pub(crate) fn apply_address_changes(state: &ClusterState, proposal: &mut Proposal) {
+    if address_requests(state).next().is_none() {
+        return;
+    }
+    // The address that one container leaves may be the one that another asks for.
+    while grant(state, proposal) {}
+}
+
+/// Grants the wishes for free addresses. True if there was one.
+fn grant(state: &ClusterState, proposal: &mut Proposal) -> bool {
+    let (next, mut granted) = (apply(state, proposal), false);
+    let mut taken: HashSet<Ipv4Addr> = next.placements().map(|(_, placement)| placement.address).collect();
+    for (name, plan, address) in address_requests(&next).filter(|(.., address)| taken.insert(*address)) {
+        let placement = plan.placement.clone().map(|placement| Placement { address, ..placement });
+        set_plan(&mut proposal.containers, name, ContainerPlan { placement, ..plan.clone() });
+        granted = true;
+    }
+    granted
+}
+
+/// Containers that ask for another address of their server. Those of nouns are left alone: nobody would restart them.
+fn address_requests(state: &ClusterState) -> impl Iterator<Item = (&Name, &ContainerPlan, Ipv4Addr)> {
+    state.containers.iter().filter_map(|(name, spec)| {
+        let (address, plan) = (spec.address?, state.container_plans.get(name)?);
+        let placement = plan.placement.as_ref().filter(|placement| placement.address != address)?;
+        let is_current =
+            placement.wanted == Wanted::Run && placement.belongs_to(spec.created) && !state.owners.contains_key(name);
+        (is_current && is_usable(state.servers.get(&placement.server)?, address)).then_some((name, plan.as_ref(), address))
+    })
+}

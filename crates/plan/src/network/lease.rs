@@ -1,0 +1,249 @@
+//! Leases: the addresses that instances have in the networks they are attached to. They are part of the placement, and follow its template
+//! while the instance runs.
+
+use crate::{
+    network::{address::AddressPool, lan},
+    planner::{
+        cluster_view::ClusterView,
+        proposal::{Proposal, apply},
+    },
+    resource::network,
+    schedule::fleet::ServerSet,
+    workload::template::template_of,
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    plan::{ContainerPlan, JobPlan, Lease, Owner, Placement, Wanted},
+    resource::{Kind, Network},
+    spec::{Attachment, NetworkMode, PodTemplate},
+};
+use ipnet::Ipv4Net;
+use std::{collections::HashMap, net::Ipv4Addr};
+
+/// Adds to a proposal what instances get and give back of networks. Nothing, and at no cost, where there are no networks but the cluster's.
+pub(crate) fn update_leases(state: &ClusterState, proposal: &mut Proposal) {
+    if state.records.of_kind(Kind::Network).next().is_none() {
+        return;
+    }
+    // An address that is given back may be the one that somebody waits for.
+    while update_once(state, proposal) {}
+}
+
+/// Renews every instance's leases once. True if an address was given back.
+fn update_once(state: &ClusterState, proposal: &mut Proposal) -> bool {
+    let next = apply(state, proposal);
+    let mut allocator = Allocator::new(&next);
+    for (name, plan) in &next.container_plans {
+        let Some((spec, placement)) = next.containers.get(name).zip(plan.placement.as_ref()) else { continue };
+        let current = placement.belongs_to(spec.created);
+        if let Some(leases) = current.then(|| allocator.updated_leases(&spec.template, placement)).flatten() {
+            let placement = Some(Placement { leases, ..placement.clone() });
+            set_plan(&mut proposal.containers, name, ContainerPlan { placement, ..plan.as_ref().clone() });
+        }
+    }
+    for (name, plan) in &next.job_plans {
+        let Some(spec) = next.jobs.get(name) else { continue };
+        let renewed = plan.placements.iter().enumerate().filter_map(|(at, placement)| {
+            let template = template_of(spec, placement.revision).filter(|_| placement.belongs_to(spec.created))?;
+            Some((at, allocator.updated_leases(template, placement)?))
+        });
+        let renewed: Vec<(usize, Vec<Lease>)> = renewed.collect();
+        if !renewed.is_empty() {
+            let mut fresh: JobPlan = plan.as_ref().clone();
+            renewed.into_iter().for_each(|(at, leases)| fresh.placements[at].leases = leases);
+            set_plan(&mut proposal.jobs, name, fresh);
+        }
+    }
+    allocator.has_released
+}
+
+/// Sets the plan of a name in a proposal.
+pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
+    match plans.iter_mut().find(|(known, _)| known == name) {
+        Some((_, known)) => *known = Some(plan),
+        None => plans.push((name.clone(), Some(plan))),
+    }
+}
+
+/// Which addresses of which subnet are taken.
+struct Allocator<'a> {
+    state: &'a ClusterState,
+    pools: HashMap<Ipv4Net, AddressPool>,
+    taken: HashMap<&'a Name, Vec<Ipv4Addr>>,
+    /// An address was given back. It still counts as taken here.
+    has_released: bool,
+}
+
+impl<'a> Allocator<'a> {
+    fn new(state: &'a ClusterState) -> Self {
+        let mut taken: HashMap<&Name, Vec<Ipv4Addr>> = HashMap::new();
+        for lease in state.placements().flat_map(|(_, placement)| &placement.leases) {
+            taken.entry(&lease.network).or_default().push(lease.address);
+        }
+        Self { state, pools: HashMap::new(), taken, has_released: false }
+    }
+
+    /// The addresses of a network that are free on a server.
+    fn pool(&mut self, name: &Name, part: Ipv4Net) -> &mut AddressPool {
+        let taken = self.taken.get(name).map(Vec::as_slice).unwrap_or_default();
+        self.pools.entry(part).or_insert_with(|| {
+            let lan = network::by_name(self.state, name).and_then(|network| network.lan.as_ref());
+            let mut pool = lan.map_or_else(|| AddressPool::for_subnet(part), |lan| lan::pool(self.state, lan, part));
+            taken.iter().for_each(|address| pool.reserve(*address));
+            pool
+        })
+    }
+
+    /// Takes the address that is asked for, or any. On a LAN the former may be outside the pool.
+    fn allocate(&mut self, attachment: &'a Attachment, part: Ipv4Net, placement: &Placement) -> Option<Ipv4Addr> {
+        let name = &attachment.network;
+        let address = match attachment.address {
+            Some(asked) if self.taken.get(name).is_some_and(|taken| taken.contains(&asked)) => return None,
+            Some(asked) => asked,
+            None => self.pool(name, part).choose(placement.id)?,
+        };
+        self.pool(name, part).reserve(address);
+        self.taken.entry(name).or_default().push(address);
+        Some(address)
+    }
+
+    /// The leases an instance is to have, when those are others than it has.
+    fn updated_leases(&mut self, template: &'a PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
+        let idle = template.attachments.is_empty() && placement.leases.is_empty();
+        if idle || placement.wanted != Wanted::Run {
+            return None;
+        }
+        let state = self.state;
+        let number = state.servers.get(&placement.server)?.number;
+        let part = |attachment: &Attachment| network::by_name(state, &attachment.network)?.server_subnet(number);
+        let kept = |lease: &&Lease| {
+            let fits = |own: &&Attachment| own.network == lease.network && own.address.is_none_or(|asked| asked == lease.address);
+            template.attachments.iter().find(fits).and_then(part).is_some_and(|part| part.contains(&lease.address))
+        };
+        let mut leases: Vec<Lease> = placement.leases.iter().filter(kept).cloned().collect();
+        self.has_released |= leases.len() < placement.leases.len();
+        for attachment in &template.attachments {
+            if leases.iter().any(|lease| lease.network == attachment.network) {
+                continue;
+            }
+            let Some(part) = part(attachment) else { continue };
+            let Some(address) = self.allocate(attachment, part, placement) else { continue };
+            // An interface keeps its name when its address changes.
+            let former = placement.leases.iter().find(|lease| lease.network == attachment.network).map(|lease| lease.number);
+            let former = former.filter(|number| leases.iter().all(|lease| lease.number != *number));
+            let number = former.unwrap_or_else(|| free_interface_number(template.network, &leases));
+            leases.push(Lease { network: attachment.network.clone(), number, address });
+        }
+        leases.sort_by_key(|lease| lease.number);
+        (leases != placement.leases).then_some(leases)
+    }
+}
+
+/// `eth0` is the link to the cluster's own network, where there is one.
+fn free_interface_number(mode: NetworkMode, leases: &[Lease]) -> u8 {
+    let first = u8::from(mode != NetworkMode::Attached);
+    (first..u8::MAX).find(|number| leases.iter().all(|lease| lease.number != *number)).unwrap_or(u8::MAX)
+}
+
+/// The servers that have all networks of a template. None: any.
+pub(crate) fn servers_with_networks(view: &ClusterView<'_>, template: &PodTemplate) -> Option<ServerSet> {
+    if template.attachments.is_empty() {
+        return None;
+    }
+    let has = |attachment: &Attachment, name: &Name, number: u16| {
+        let network = network::by_name(view.state, &attachment.network)?;
+        let part = network.server_subnet(number).filter(|_| network.is_on(name))?;
+        attachment.address.is_none_or(|address| part.contains(&address)).then_some(())
+    };
+    let all = view.servers.iter().enumerate();
+    let fit = all.filter(|(_, server)| {
+        template.attachments.iter().all(|attachment| has(attachment, &server.spec.name, server.spec.number).is_some())
+    });
+    Some(fit.map(|(index, _)| index).collect())
+}
+
+/// Those of both lists. None: any.
+pub(crate) fn intersect(one: Option<ServerSet>, other: Option<ServerSet>) -> Option<ServerSet> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.intersection(&other).copied().collect()),
+        (one, other) => one.or(other),
+    }
+}
+
+/// Refuses attachments that cannot be: each network once, with addresses that are in it and nobody else's.
+pub fn validate_attachments(state: &ClusterState, workload: Owner<'_>, template: &PodTemplate) -> Result<()> {
+    let all = &template.attachments;
+    if let (false, NetworkMode::None | NetworkMode::Host) = (all.is_empty(), template.network) {
+        let name = workload.name();
+        return Err(Error::usage(format!("{name} has no network of its own, and joins none: leave out --network none or host")));
+    }
+    if let (Owner::Job(name), NetworkMode::Attached, false) = (workload, template.network, template.publish.is_empty()) {
+        let error = format!("ports of job {name} lead to it on every server, which takes the cluster's network too");
+        return Err(Error::usage(error).hint("add --network default"));
+    }
+    if all.len() > Attachment::MAX_PER_POD {
+        return Err(Error::usage(format!("{} networks are too many: at most {}", all.len(), Attachment::MAX_PER_POD)));
+    }
+    for (at, attachment) in all.iter().enumerate() {
+        let name = &attachment.network;
+        if all[..at].iter().any(|other| other.network == *name) {
+            return Err(Error::usage(format!("network {name} is named twice")));
+        }
+        let network = network::by_name(state, name).ok_or_else(|| unknown_network_error(state, name))?;
+        if let Some(address) = attachment.address {
+            validate_address(state, workload, &AddressRequest { name, network, address })?;
+        } else if let Some((lan, subnet)) = network.lan.as_ref().zip(network.subnet) {
+            // Ranges on a LAN are small, and fill up.
+            let mut pool = lan::pool(state, lan, subnet);
+            let others = state.placements().filter(|(owner, _)| *owner != workload);
+            others.flat_map(|(_, placement)| &placement.leases).for_each(|lease| pool.reserve(lease.address));
+            if pool.free_count() == 0 {
+                return Err(Error::conflict(format!("network {name} has no free address in its range: choose one with --ip")));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn unknown_network_error(state: &ClusterState, name: &Name) -> Error {
+    let known = state.records.of_kind(Kind::Network).map(|record| record.name.as_str());
+    Error::not_found(format!("no network {name}"))
+        .hint(format!("make it first: roost network add {name}"))
+        .suggest(name.as_str(), known)
+}
+
+/// An address that somebody wants in a network.
+struct AddressRequest<'a> {
+    name: &'a Name,
+    network: &'a Network,
+    address: Ipv4Addr,
+}
+
+fn validate_address(
+    state: &ClusterState,
+    workload: Owner<'_>,
+    &AddressRequest { name, network, address }: &AddressRequest<'_>,
+) -> Result<()> {
+    let parts = state.servers.values().filter(|server| network.is_on(&server.name));
+    let mut parts = parts.filter_map(|server| network.server_subnet(server.number));
+    let Some(part) = parts.find(|part| part.contains(&address)) else {
+        let subnet = network.subnet.map(|subnet| subnet.to_string()).unwrap_or_default();
+        let error = Error::usage(format!("address {address} is outside the subnet {subnet} of network {name}"));
+        let near = network.subnet.filter(|subnet| subnet.contains(&address)).and_then(|_| network.server_subnet(0));
+        return Err(near.map_or(error, |part| {
+            Error::usage(format!("address {address} is nobody's: containers of network {name} have those of {part}"))
+        }));
+    };
+    if let Some(lan) = &network.lan {
+        lan::check(state, lan, part, address)?;
+    } else if !AddressPool::for_subnet(part).contains(address) {
+        return Err(Error::usage(format!("address {address} is network {name}'s own: use another of {part}")));
+    }
+    let has = |placement: &Placement| placement.leases.iter().any(|lease| lease.network == *name && lease.address == address);
+    match state.placements().find(|(owner, placement)| *owner != workload && has(placement)) {
+        Some((owner, placement)) => {
+            Err(Error::conflict(format!("address {address} of network {name} is taken by {}", owner.instance_name(placement))))
+        }
+        None => Ok(()),
+    }
+}

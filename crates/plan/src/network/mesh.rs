@@ -1,0 +1,60 @@
+//! The WireGuard mesh: which servers are behind NAT, which server relays between them, and which new keys each must accept.
+
+use api::{
+    ClusterState,
+    cluster::server::ServerSpec,
+    network::{
+        dataplane::tunnel_address,
+        mesh::{Mesh, Nat, Relay},
+    },
+    resource::NetworkType,
+};
+use std::net::IpAddr;
+
+/// The source of an agent's connection to the manager.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    /// The source address as the agent sees it.
+    pub sent: IpAddr,
+    /// The source address as the manager sees it.
+    pub seen: IpAddr,
+    /// The server's recorded address is on one of its own interfaces.
+    pub has_address: bool,
+}
+
+/// A server is behind NAT when its source address is rewritten on the way to the manager.
+pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> Option<Nat> {
+    let is_encrypted = state.cluster.as_ref().is_some_and(|cluster| cluster.network == NetworkType::Wireguard);
+    (origin.sent != origin.seen && !server.manager).then(|| Nat {
+        inside: (!origin.has_address).then_some(origin.sent),
+        tunnel: is_encrypted.then(|| tunnel_address(server.number).into()),
+    })
+}
+
+/// What a server is told about the mesh.
+pub(crate) fn mesh_settings(state: &ClusterState, own: &ServerSpec) -> Mesh {
+    let others = || state.servers.values().filter(|server| server.name != own.name);
+    let rotations = others().filter_map(|server| server.mesh.rotation);
+    let relay = (!own.accepts_inbound()).then(|| relay(state)).flatten();
+    let closed = state.servers.values().filter(|server| !server.accepts_inbound());
+    Mesh {
+        rotation: own.mesh.rotation,
+        successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
+        behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
+        outbound_only: closed.map(|server| server.name.clone()).collect(),
+        members: state.servers.values().map(|server| server.key_fingerprint.clone()).collect(),
+        relay: relay.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
+    }
+}
+
+/// Whether this server forwards packets between others.
+pub(crate) fn is_relay(state: &ClusterState, server: &ServerSpec) -> bool {
+    let mut behind_nat = state.servers.values().filter(|server| !server.accepts_inbound());
+    behind_nat.nth(1).is_some() && relay(state).is_some_and(|relay| relay.name == server.name)
+}
+
+/// The manager's server relays, because every server is known to reach it.
+fn relay(state: &ClusterState) -> Option<&ServerSpec> {
+    let reachable = state.servers.values().filter(|server| server.accepts_inbound() && server.facts.wireguard.is_some());
+    reachable.min_by_key(|server| (!server.manager, server.number)).map(AsRef::as_ref)
+}

@@ -1,0 +1,15 @@
+//! The planner's part of networking: address and subnet allocation, DNS names, published ports, routes and the WireGuard mesh.
+
+pub(crate) mod address;
+pub(crate) mod address_change;
+pub(crate) mod dns_names;
+pub(crate) mod ipv6;
+pub(crate) mod job_vip;
+pub mod key_rotation;
+pub(crate) mod lan;
+pub(crate) mod lease;
+pub(crate) mod mesh;
+pub(crate) mod published_ports;
+pub(crate) mod routes;
+pub(crate) mod services;
+pub(crate) mod subnet;

@@ -1,0 +1,141 @@
+//! Routes: which pods stand behind a server's published ports.
+
+use crate::{
+    network::dns_names::{is_routable, routable_by_slot},
+    planner::cluster_view::{ClusterView, ObservedState},
+    workload::template::{effective_revision, template_of},
+};
+use api::{
+    ClusterState, Name, Timestamp,
+    assignment::{Backend, Route},
+    plan::{Placement, Wanted},
+    spec::{PodTemplate, PortRange, Power, Spread, Vip},
+};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    net::{Ipv4Addr, SocketAddrV4},
+};
+
+/// Ports and the pods behind them, with the name they belong to: the first that claimed a port keeps it.
+type RouteTable<'a> = BTreeMap<Port, Claim<'a>>;
+
+/// A port or a range, of the server or of a virtual address.
+type Port = (Option<Ipv4Addr>, PortRange);
+
+/// Whose a port is, on which address, and where it leads.
+#[derive(Clone)]
+pub(crate) struct Claim<'a> {
+    owner: &'a Name,
+    address: Option<Ipv4Addr>,
+    spread: Spread,
+    targets: Vec<Backend>,
+}
+
+/// Every port of a server that leads to pods: a job's on every server, a lone container's on its own.
+///
+/// A port whose pods do not serve is there without targets, so that it is refused rather than unknown.
+pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
+    let view = ClusterView::new(state, Timestamp::default());
+    let mut table = job_routes(&view);
+    for (name, placement) in placed_containers(state).filter(|(_, placement)| placement.server == *server) {
+        add_container(&view, &mut table, name, placement);
+    }
+    add_forwards(state, &mut table, server);
+    finish(table)
+}
+
+/// Adds the ports of a server that its kernel balances.
+pub(crate) fn add_forwards<'a>(state: &'a ClusterState, table: &mut RouteTable<'a>, server: &Name) {
+    for (owner, forward) in state.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
+        let Route { address, vip, spread, targets, .. } = forward.route.clone();
+        table.entry((vip, forward.route.ports())).or_insert(Claim { owner, address, spread, targets });
+    }
+}
+
+/// Lone containers that shall be somewhere.
+pub(crate) fn placed_containers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Placement)> {
+    let plans = state.container_plans.iter().filter(|(name, _)| state.containers.contains_key(*name));
+    plans.filter_map(|(name, plan)| Some((name, plan.placement.as_ref()?))).filter(|(_, p)| p.wanted == Wanted::Run)
+}
+
+/// The routes that every server has.
+pub(crate) fn job_routes<'a>(view: &ClusterView<'a>) -> RouteTable<'a> {
+    let mut table = RouteTable::new();
+    for (job, spec) in &view.state.jobs {
+        let plan = view.state.job_plans.get(job);
+        if let Some(template) = template_of(spec, effective_revision(spec, plan.map(AsRef::as_ref))) {
+            claim(&mut table, job, template);
+        }
+        let mut behind = Vec::new();
+        for placement in plan.iter().flat_map(|plan| routable_by_slot(view, &plan.placements).into_values()) {
+            if let Some(template) = template_of(spec, placement.revision) {
+                claim(&mut table, job, template);
+                add_targets(&mut table, job, template, placement);
+                behind.extend(placement.primary_address(template.network).map(|address| (address, &placement.server)));
+            }
+        }
+        table.extend(spec.vip.iter().flat_map(|vip| vip_routes(job, vip, &behind)));
+    }
+    table
+}
+
+/// Ports of a job's virtual address, each with all instances that serve behind it.
+fn vip_routes<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
+    vip.ports.iter().map(|port| {
+        let backend =
+            |&(address, server)| Backend { address: SocketAddrV4::new(address, port.target), weight: vip.weight(server) };
+        let targets = behind.iter().map(backend).collect();
+        (
+            (vip.address, PortRange::new(port.port, port.count, port.protocol)),
+            Claim { owner, address: None, spread: vip.spread, targets },
+        )
+    })
+}
+
+/// Adds a lone container's own ports.
+pub(crate) fn add_container<'a>(view: &ClusterView<'a>, table: &mut RouteTable<'a>, name: &'a Name, placement: &Placement) {
+    let Some(spec) = view.state.containers.get(name) else { return };
+    claim(table, name, &spec.template);
+    // A port leads to a lone container from the moment it is started, so that it is there once the container is said to run; but not to one
+    // that is to say itself when it is ready.
+    let has_readiness_probe = spec.template.containers.iter().any(|container| container.probes.readiness.is_some());
+    let is_starting = !has_readiness_probe
+        && spec.power == Power::On
+        && matches!(view.observe(placement), ObservedState::Absent | ObservedState::Pending);
+    if is_starting || is_routable(view, placement) {
+        add_targets(table, name, &spec.template, placement);
+    }
+}
+
+fn claim<'a>(table: &mut RouteTable<'a>, owner: &'a Name, template: &PodTemplate) {
+    for port in &template.publish {
+        if let Entry::Vacant(free) = table.entry((None, port.host_ports())) {
+            free.insert(Claim { owner, address: port.address, spread: Spread::Turns, targets: Vec::new() });
+        }
+    }
+}
+
+fn add_targets(table: &mut RouteTable<'_>, owner: &Name, template: &PodTemplate, placement: &Placement) {
+    let Some(address) = placement.primary_address(template.network) else { return };
+    for port in &template.publish {
+        match table.get_mut(&(None, port.host_ports())) {
+            Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
+            _ => {}
+        }
+    }
+}
+
+/// The table as an assignment carries it.
+pub(crate) fn finish(table: RouteTable<'_>) -> Vec<Route> {
+    let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim<'_>)| Route {
+        port: ports.first,
+        count: ports.count(),
+        except: Vec::new(),
+        protocol: ports.protocol,
+        address,
+        vip,
+        spread,
+        targets,
+    };
+    table.into_iter().map(route).collect()
+}

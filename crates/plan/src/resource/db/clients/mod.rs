@@ -1,0 +1,228 @@
+//! Resolves the named clients of a database to addresses.
+//!
+//! The firewall gets the exact addresses, and follows the plan. It drops the first packet of a connection, which the client repeats, so
+//! an instance that starts before the firewall has followed is only delayed. The engine would refuse such a client outright. Its own
+//! rules therefore admit the whole cluster when clients are named, and do not change with instances.
+
+pub(crate) mod explain;
+
+use crate::{
+    resource::{Expansion, db, network},
+    workload::template::template_of,
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::server::ServerSpec,
+    plan::{Owner, Placement},
+    resource::{Db, DbClient, Kind, Record, Spec, network::DEFAULT},
+    spec::{Attachment, NetworkMode, PodTemplate},
+};
+use ipnet::Ipv4Net;
+use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+
+/// An address that no packet comes from. It keeps a list from being empty, which would mean no firewall.
+const NO_CLIENT: Ipv4Addr = Ipv4Addr::LOCALHOST;
+
+/// What the named clients of a database resolve to now.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Access {
+    /// The addresses that the firewall admits.
+    firewall: Vec<Ipv4Net>,
+    /// The networks that the primary joins, because clients are only there.
+    networks: BTreeSet<Name>,
+}
+
+fn databases(state: &ClusterState) -> impl Iterator<Item = (&Name, &Db)> {
+    state
+        .records
+        .of_kind(Kind::Db)
+        .filter_map(|record| if let Spec::Db(db) = &record.spec { Some((&record.name, db)) } else { None })
+}
+
+/// The access of every database that has named clients.
+pub(crate) fn all_access(state: &ClusterState) -> Vec<Access> {
+    databases(state).filter(|(_, db)| !db.clients.is_empty()).map(|(_, db)| access(state, db)).collect()
+}
+
+/// A database that allows this container by its name.
+pub fn database_allowing<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Name> {
+    let client = DbClient::Container(container.clone());
+    databases(state).find(|(_, db)| db.clients.contains(&client)).map(|(name, _)| name)
+}
+
+/// Completes a database's spec, beginning with its clients.
+pub(crate) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
+    spec.clients = resolve(state, &spec, before)?;
+    db::admit(state, record, spec, before)
+}
+
+/// The clients with their kinds, sorted. Refuses a new one that does not exist. One that was deleted does not block other changes.
+fn resolve(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Vec<DbClient>> {
+    let is_known = |client: &DbClient| before.is_some_and(|before| before.clients.contains(client));
+    let resolved = |client: &DbClient| if is_known(client) { Ok(client.clone()) } else { resolve_one(state, spec, client) };
+    let clients: Vec<_> = spec.clients.iter().map(resolved).collect::<Result<BTreeSet<_>>>()?.into_iter().collect();
+    let joined = networks_to_join(state, &spec.server, &clients).len();
+    if joined > Attachment::MAX_PER_POD && !clients.iter().all(is_known) {
+        return Err(Error::usage(format!(
+            "the clients are in {joined} networks, and a database joins at most {}",
+            Attachment::MAX_PER_POD
+        )));
+    }
+    Ok(clients)
+}
+
+fn resolve_one(state: &ClusterState, spec: &Db, client: &DbClient) -> Result<DbClient> {
+    let Some(name) = client.name() else { return Ok(client.clone()) };
+    let is_job = state.jobs.contains_key(name);
+    let is_container = state.containers.contains_key(name) || state.records.managed(name).is_some();
+    let is_bare = matches!(client, DbClient::Named(_));
+    let kinds = [
+        (is_job, DbClient::Job(name.clone())),
+        // A job may have the name of the container that it was made from.
+        (is_container && !(is_job && is_bare), DbClient::Container(name.clone())),
+        (network_range(state, name).is_some(), DbClient::Network(name.clone())),
+        (state.servers.contains_key(name), DbClient::Server(name.clone())),
+    ];
+    let existing: Vec<_> = kinds.into_iter().filter(|(exists, _)| *exists).map(|(_, kind)| kind).collect();
+    match (existing.iter().filter(|kind| is_bare || *kind == client).collect::<Vec<_>>().as_slice(), existing.first()) {
+        ([DbClient::Network(_)], _) if network::by_name(state, name).is_some_and(|own| !own.is_on(&spec.server)) => {
+            Err(Error::conflict(format!("network {name} is not on {}, so the database cannot join it", spec.server)))
+        }
+        ([only], _) => Ok((*only).clone()),
+        ([first, second, ..], _) => Err(Error::usage(format!("{name} is ambiguous: write {first} or {second}"))),
+        ([], Some(other)) => Err(Error::not_found(format!("there is no {client}")).hint(format!("did you mean {other}?"))),
+        ([], None) => {
+            let what =
+                if is_bare { format!("job, container, network or server {name}") } else { client.to_string().replace(':', " ") };
+            Err(Error::not_found(format!("no {what} that could be allowed"))
+                .hint("create it first, or allow a network or cluster"))
+        }
+    }
+}
+
+/// The containers of a database, with the firewall and the networks that its clients need.
+pub(crate) fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
+    if spec.clients.is_empty() {
+        return db::expand(state, record, spec);
+    }
+    let (access, engine) = (access(state, spec), engine_ranges(state, spec));
+    let mut out = db::expand(state, record, &Db { allow: engine.clone(), ..spec.clone() });
+    // A container that is closed to clients for now does not have the engine's ranges, and stays closed.
+    for container in out.containers.iter_mut().filter(|container| container.template.allow.starts_with(&engine)) {
+        let template = Arc::make_mut(&mut container.template);
+        template.allow = [&access.firewall[..], &template.allow[engine.len()..]].concat();
+        // The replica stays out: it must reach the primary from the address that replication is allowed from.
+        let joined = access.networks.iter().take(Attachment::MAX_PER_POD).filter(|_| container.name == record.name);
+        template.attachments.extend(joined.map(|network| Attachment {
+            network: network.clone(),
+            address: None,
+            aliases: Vec::new(),
+        }));
+    }
+    out
+}
+
+fn network_range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
+    if name.as_str() == DEFAULT { Some(state.cluster.as_ref()?.range) } else { network::by_name(state, name)?.subnet }
+}
+
+/// The ranges of all networks, except physical LANs, which other machines share.
+fn cluster_ranges(state: &ClusterState) -> Vec<Ipv4Net> {
+    let further = network::all(state).filter(|(_, network)| network.lan.is_none()).filter_map(|(_, network)| network.subnet);
+    state.cluster.iter().map(|cluster| cluster.range).chain(further).collect()
+}
+
+/// The allowed ranges, and those of the clients that stand for a range.
+fn allowed_ranges(state: &ClusterState, spec: &Db) -> Vec<Ipv4Net> {
+    let of_client = |client: &DbClient| match client {
+        DbClient::Cluster => cluster_ranges(state),
+        DbClient::Network(name) => network_range(state, name).into_iter().collect(),
+        DbClient::Server(name) => state.servers.get(name).map(|server| server.subnet).into_iter().collect(),
+        DbClient::Job(_) | DbClient::Container(_) | DbClient::Named(_) => Vec::new(),
+    };
+    spec.allow.iter().copied().chain(spec.clients.iter().flat_map(of_client)).collect()
+}
+
+fn engine_ranges(state: &ClusterState, spec: &Db) -> Vec<Ipv4Net> {
+    let follows_instances = spec.clients.iter().any(|client| !matches!(client, DbClient::Server(_)));
+    let wide = if follows_instances { cluster_ranges(state) } else { Vec::new() };
+    let all = BTreeSet::from_iter(allowed_ranges(state, spec).into_iter().chain(wide));
+    if all.is_empty() { vec![NO_CLIENT.into()] } else { all.into_iter().collect() }
+}
+
+fn access(state: &ClusterState, spec: &Db) -> Access {
+    let ranges = allowed_ranges(state, spec);
+    let is_covered = |address: &Ipv4Addr| ranges.iter().any(|range| range.contains(address));
+    let mut firewall: BTreeSet<Ipv4Net> = ranges.iter().copied().chain([NO_CLIENT.into()]).collect();
+    for (owner, placement) in state.placements() {
+        let is_named = spec.clients.iter().any(|client| matches_instance(state, client, owner, placement));
+        if is_named || !placement.leases.is_empty() {
+            // A container in several networks may connect from any of its addresses.
+            let own = instance_sources(state, owner, placement);
+            let is_allowed = is_named || own.iter().any(is_covered);
+            firewall.extend(own.into_iter().filter(|address| is_allowed && !is_covered(address)).map(Ipv4Net::from));
+        }
+    }
+    Access { firewall: firewall.into_iter().collect(), networks: networks_to_join(state, &spec.server, &spec.clients) }
+}
+
+/// Whether a client stands for this instance.
+fn matches_instance(state: &ClusterState, client: &DbClient, owner: Owner<'_>, placement: &Placement) -> bool {
+    match (client, owner) {
+        (DbClient::Job(name), Owner::Job(own)) => name == own,
+        (DbClient::Container(name), Owner::Container(own)) => {
+            let server = own.as_str().strip_prefix(name.as_str()).and_then(|rest| rest.strip_prefix('-'));
+            let runs_there = |record: &Arc<Record>| record.spec.instance_servers().contains(&placement.server);
+            name == own || server == Some(placement.server.as_str()) && state.records.managed(name).is_some_and(runs_there)
+        }
+        _ => false,
+    }
+}
+
+fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
+    match owner {
+        Owner::Container(name) => Some(&state.containers.get(name)?.template),
+        Owner::Job(name) => template_of(state.jobs.get(name)?, placement.revision),
+    }
+}
+
+/// The addresses that a server's own processes connect from: that of its bridge, and that of its tunnel.
+fn server_sources(server: &ServerSpec) -> Vec<Ipv4Addr> {
+    vec![server.gateway(), server.subnet.network()]
+}
+
+/// The addresses that an instance connects from.
+fn instance_sources(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Vec<Ipv4Addr> {
+    let leased = placement.leases.iter().map(|lease| lease.address);
+    match template(state, owner, placement).map_or(NetworkMode::Cluster, |template| template.network) {
+        NetworkMode::Cluster => std::iter::once(placement.address).chain(leased).collect(),
+        NetworkMode::Attached => leased.collect(),
+        NetworkMode::Host => state.servers.get(&placement.server).map(|server| server_sources(server)).unwrap_or_default(),
+        NetworkMode::None => Vec::new(),
+    }
+}
+
+/// The networks that a database on `server` joins. It never joins a physical LAN, where the firewall has no effect.
+fn networks_to_join(state: &ClusterState, server: &Name, clients: &[DbClient]) -> BTreeSet<Name> {
+    let can_join = |name: &&Name| {
+        let found = network::by_name(state, name).zip(state.servers.get(server));
+        found.is_some_and(|(own, at)| own.lan.is_none() && own.is_on(server) && own.server_subnet(at.number).is_some())
+    };
+    let mut templates: Vec<&Arc<PodTemplate>> = Vec::new();
+    let mut all = BTreeSet::new();
+    for client in clients {
+        match client {
+            DbClient::Network(name) => all.extend(Some(name).filter(can_join).cloned()),
+            DbClient::Container(name) => templates.extend(state.containers.get(name).map(|spec| &spec.template)),
+            DbClient::Job(name) => {
+                let placed = state.job_plans.get(name).into_iter().flat_map(|plan| &plan.placements);
+                templates.extend(placed.filter_map(|placement| template(state, Owner::Job(name), placement)));
+                templates.extend(state.jobs.get(name).map(|spec| &spec.template));
+            }
+            DbClient::Cluster | DbClient::Server(_) | DbClient::Named(_) => {}
+        }
+    }
+    let isolated = templates.into_iter().filter(|template| template.network == NetworkMode::Attached);
+    all.extend(isolated.filter_map(|template| template.attachments.iter().map(|own| &own.network).find(can_join)).cloned());
+    all
+}

@@ -1,0 +1,247 @@
+//! A database is a container with a volume on the primary's server, and another on the replica's.
+//!
+//! The primary's container has the record's name. A promotion makes that container anew on the replica's server, where it finds the
+//! replica's data in the volume of the same name. So the name always leads to the primary.
+
+pub mod clients;
+mod sql;
+mod upgrade;
+
+pub use upgrade::{advance_upgrade, upgrade_helper};
+
+use super::{Expansion, config_dir::ConfigDir, container_spec, part_name};
+use api::{
+    Bytes, ClusterState, Cpu, Error, Name, Result, Span,
+    assignment::ProjectedText,
+    cluster::server::Liveness,
+    network::request_chain::control_command,
+    plan::Placement,
+    primitives::name::database_volume,
+    report::{InstanceReport, Phase},
+    resource::{
+        Db, Kind, Record, Spec,
+        db::{
+            DATA, Engine, History, TlsMode, Upgrade, UpgradePhase,
+            settings::{self, TABLE_NAME_CASE},
+        },
+    },
+    spec::{ContainerSpec, ContainerTemplate, HealthCheck, Mount, PodTemplate, Power, Probe},
+};
+use ipnet::Ipv4Net;
+use std::net::Ipv4Addr;
+
+/// Recovery after a crash, and a replica's first copy, take as long as the data is large.
+const START_PERIOD: Span = Span::seconds(86_400);
+/// A clean shutdown writes all changed pages.
+const STOP_GRACE: Span = Span::seconds(120);
+
+/// Fills in the allowed ranges and the history. Refuses a move that is not a safe promotion.
+pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
+    let (name, now) = (&record.name, record.changed);
+    replica_name(name)?;
+    if spec.allow.is_empty() && spec.clients.is_empty() {
+        spec.allow = std::iter::once(&spec.server).chain(&spec.replica).filter_map(|server| subnet(state, server)).collect();
+    }
+    spec.allow.sort();
+    spec.allow.dedup();
+    let Some(before) = before else {
+        let history = History { primary: now, replica: now, ..History::default() };
+        return Ok(Db { history, upgrades: Default::default(), ..spec });
+    };
+    if before.settings.get(TABLE_NAME_CASE) != spec.settings.get(TABLE_NAME_CASE) {
+        return Err(Error::usage(format!(
+            "{TABLE_NAME_CASE} can be set only when an instance is added: a change hides its tables"
+        )));
+    }
+    if before.engine != spec.engine {
+        return Err(Error::usage(format!("{name} cannot change its engine")));
+    }
+    spec.history = before.history;
+    if before.server != spec.server {
+        check_promotion(state, name, before, &spec.server)?;
+        spec.history.primary = now;
+    }
+    if before.replica != spec.replica {
+        spec.history.replica = now;
+    }
+    upgrade::admit(state, record, spec, before)
+}
+
+/// A replica takes over only with a whole copy, and only when the primary takes no more writes, as far as anybody can know.
+fn check_promotion(state: &ClusterState, name: &Name, before: &Db, to: &Name) -> Result<()> {
+    if before.replica.as_ref() != Some(to) {
+        return Err(Error::usage(format!("{name} has no replica on {to}, and its data is on {}", before.server)));
+    }
+    let replica = replica_name(name)?;
+    if !placement(state, &replica).is_some_and(|at| at.server == *to && state.is_ready(at)) {
+        return Err(Error::conflict(format!("the replica of {name} is not ready")).hint(format!("see: roost why {replica}")));
+    }
+    let is_lost = state.liveness(&before.server) == Liveness::Lost || !state.servers.contains_key(&before.server);
+    let report = placement(state, name).and_then(|at| state.report_of(at));
+    if is_lost || before.stopped && report.is_some_and(|report| matches!(report.phase, Phase::Exited | Phase::Failed)) {
+        return Ok(());
+    }
+    Err(Error::conflict(format!("the primary of {name} still runs on {}", before.server))
+        .hint(format!("stop it first: roost db stop {name}")))
+}
+
+fn replica_name(name: &Name) -> Result<Name> {
+    part_name(name, "replica")
+}
+
+fn placement<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Placement> {
+    state.container_plans.get(container)?.placement.as_ref()
+}
+
+/// The report about a container, unless it is about the run before a restart that was asked for.
+fn current_report<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a InstanceReport> {
+    let spec = state.containers.get(container)?;
+    let at = placement(state, container).filter(|at| at.belongs_to(spec.created))?;
+    state.report_of(at).filter(|report| report.asked.is_none_or(|asked| asked >= spec.restarts))
+}
+
+fn is_ready(state: &ClusterState, container: &Name) -> bool {
+    current_report(state, container).is_some() && placement(state, container).is_some_and(|at| state.is_ready(at))
+}
+
+fn subnet(state: &ClusterState, server: &Name) -> Option<Ipv4Net> {
+    state.servers.get(server).map(|server| server.subnet)
+}
+
+/// Whether this is the name of an instance that has a replica.
+pub fn has_replica(state: &ClusterState, name: &Name) -> bool {
+    state.records.get(Kind::Db, name).is_some_and(|record| matches!(&record.spec, Spec::Db(db) if db.replica.is_some()))
+}
+
+/// The address of an instance's replica, which the primary's firewall admits.
+pub fn replica_address(state: &ClusterState, name: &Name) -> Option<Ipv4Addr> {
+    placement(state, &replica_name(name).ok()?).map(|at| at.address)
+}
+
+/// What it comes to.
+pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
+    let mut out = Expansion::default();
+    let name = &record.name;
+    let starting = spec.upgrades.active().filter(|upgrade| upgrade.phase == UpgradePhase::Starting);
+    let pod = |container: &Name, server: &Name, out: &mut Expansion| {
+        let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded_spec(spec, upgrade));
+        let own = upgraded.as_ref().unwrap_or(spec);
+        let role = if *server == spec.server { "primary" } else { "replica" };
+        let main = config_dir(state, name, own, role).into_container(container, &own.image, out);
+        PodTemplate {
+            allow: spec.allow.clone(),
+            stop_grace: STOP_GRACE,
+            ..PodTemplate::new(configure_container(main, name, spec))
+        }
+    };
+    let on = |server: &Name, created, template| ContainerSpec {
+        server: Some(server.clone()),
+        created,
+        restarts: spec.history.upgrades + spec.history.restarts,
+        ..container_spec(record, template)
+    };
+    let mut primary = PodTemplate { publish: spec.publish.clone(), ..pod(name, &spec.server, &mut out) };
+    primary.allow.extend(spec.replica.as_ref().and(replica_address(state, name)).map(Ipv4Net::from));
+    let power = if spec.stopped { Power::Off } else { Power::On };
+    if starting.is_some_and(|upgrade| upgrade.major) {
+        // A failed start returns to the old data, which would lose what a client had written meanwhile.
+        primary.allow = vec![Ipv4Net::from(Ipv4Addr::LOCALHOST)];
+    }
+    let primary = on(&spec.server, spec.history.primary, primary);
+    out.containers.push(ContainerSpec { power, restarts: primary.restarts + spec.history.primary_restarts, ..primary });
+    if let (Some(server), Ok(name)) = (&spec.replica, replica_name(name)) {
+        let template = pod(&name, server, &mut out);
+        out.containers.push(ContainerSpec { name, ..on(server, spec.history.replica, template) });
+    }
+    add_upgrade_helper(state, record, spec, &mut out);
+    out
+}
+
+/// The instance as it is after an upgrade.
+fn upgraded_spec(spec: &Db, upgrade: &Upgrade) -> Db {
+    let mut next = Db { image: upgrade.image.clone(), ..spec.clone() };
+    next.settings.extend(upgrade.settings.clone());
+    next
+}
+
+/// Adds the container with the new image that checks and converts the data in the primary's volume.
+fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mut Expansion) {
+    let upgrade = spec.upgrades.active().filter(|upgrade| upgrade.phase != UpgradePhase::Starting);
+    let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
+    let main = config_dir(state, &record.name, spec, "upgrade").into_container(&name, &upgrade.image, out);
+    let mut main = ContainerTemplate { health: None, ..configure_container(main, &record.name, spec) };
+    // The helper has the primary's limits. It reserves next to nothing, since the primary is idle while the helper works.
+    main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));
+    main.limits.cpu_reservation = spec.limits.cpu.map(|_| Cpu(10));
+    let template = PodTemplate { stop_grace: Span::seconds(0), ..PodTemplate::new(main) };
+    let server = Some(spec.server.clone());
+    out.containers.push(ContainerSpec { name, server, created: upgrade.started, ..container_spec(record, template) });
+}
+
+/// The files with which a running container tries these settings, limits and certificate.
+pub fn database_validation_files(spec: &Db) -> Vec<(String, ProjectedText)> {
+    let mut dir = ConfigDir::new("");
+    add_settings(&mut dir, spec);
+    dir.contents()
+}
+
+fn add_settings(dir: &mut ConfigDir, spec: &Db) {
+    dir.add_text("settings", settings::render(&spec.settings, spec.limits));
+    dir.add_text("tls", spec.tls.mode.as_str());
+    spec.tls.active_certificate().into_iter().for_each(|tls| dir.add_certificate("server", tls));
+}
+
+fn config_dir(state: &ClusterState, name: &Name, spec: &Db, role: &str) -> ConfigDir {
+    let mut dir = ConfigDir::new(include_str!("control.sh"));
+    let server = spec.replica.as_ref().filter(|_| role == "replica").unwrap_or(&spec.server);
+    let upgrade = spec.upgrades.latest.as_ref().map(|upgrade| format!("{} {}\n", upgrade.phase.as_str(), upgrade.started.0));
+    dir.add_text("upgrade", upgrade.unwrap_or_else(|| "none 0\n".to_owned()));
+    dir.add_text("settings.sh", include_str!("settings.sh"));
+    dir.add_text("upgrade.sh", include_str!("upgrade.sh"));
+    add_settings(&mut dir, spec);
+    let domain = state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
+    let number = state.servers.get(server).map_or(0, |server| server.number);
+    dir.add_text("role", format!("{role} {} {name}.{domain} {number}\n", spec.history.replica.0));
+    dir.add_secret("replication", &spec.replication);
+    spec.users.iter().for_each(|(user, own)| dir.add_secret(&format!("password.{user}"), &own.password));
+    let replica = spec.replica.as_ref().and_then(|server| subnet(state, server));
+    match spec.engine {
+        Engine::Mysql => {
+            dir.add_text("engine.sh", include_str!("mysql.sh"));
+            dir.add_text("engine_settings.sh", include_str!("mysql_settings.sh"));
+            dir.add_text("engine_upgrade.sh", include_str!("mysql_upgrade.sh"));
+            dir.add_text("engine_raw.sh", include_str!("mysql_raw.sh"));
+            dir.add_text("my.cnf", include_str!("my.cnf"));
+            dir.add_text("wanted.sql", sql::mysql(spec));
+            dir.add_text("init_connect.sql", sql::init_connect(spec, replica));
+        }
+        Engine::Postgresql => {
+            dir.add_text("engine.sh", include_str!("postgresql.sh"));
+            dir.add_text("engine_settings.sh", include_str!("postgresql_settings.sh"));
+            dir.add_text("engine_upgrade.sh", include_str!("postgresql_upgrade.sh"));
+            dir.add_text("engine_raw.sh", include_str!("postgresql_raw.sh"));
+            dir.add_text("wanted.sql", sql::postgresql(spec));
+            let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };
+            dir.add_text("pg_hba.conf", sql::hba(spec, replica).replace("\nhost ", kind));
+        }
+    }
+    dir
+}
+
+fn configure_container(mut main: ContainerTemplate, name: &Name, spec: &Db) -> ContainerTemplate {
+    let engine = spec.engine;
+    (main.limits.memory, main.limits.cpu) = (spec.limits.memory, spec.limits.cpu);
+    main.mounts.push(Mount { source: database_volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
+    main.health = Some(HealthCheck {
+        start_period: START_PERIOD,
+        start_interval: Some(Span::millis(300)),
+        timeout: Span::seconds(10),
+        ..HealthCheck::new(Probe::Command(control_command(&["ready"])))
+    });
+    // As the first process PostgreSQL would take the end of any orphan for a crash. On TERM it would wait for every client.
+    main.tuning.init = true;
+    main.tuning.stop_signal = Some(if engine == Engine::Postgresql { "INT" } else { "TERM" }.to_owned());
+    // Parallel queries of PostgreSQL need more than the usual 64M. Only what is used takes memory.
+    main.tuning.shm = Some(Bytes(1 << 30));
+    main
+}

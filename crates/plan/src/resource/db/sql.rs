@@ -1,0 +1,126 @@
+//! SQL that makes the users and databases of an instance equal to its spec, however often it runs. Names were validated.
+//!
+//! Passwords are in none of it: the script reads them from their files. Users that somebody made by hand are left alone.
+
+use api::resource::Db;
+use ipnet::Ipv4Net;
+
+/// The user that a replica connects as.
+const REPLICA_USER: &str = "roost_replica";
+
+/// MariaDB's own rule about who connects from where: the statement that it runs for each new connection. `replica` is the subnet of the
+/// replica's server.
+///
+/// The ranges are not in the accounts' host names. Views and triggers belong to `user@host`, and would break when a range changes.
+pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
+    let within = |range: &Ipv4Net| {
+        format!(
+            "INET_ATON(SUBSTRING_INDEX(USER(), '@', -1)) BETWEEN INET_ATON('{}') AND INET_ATON('{}')",
+            range.network(),
+            range.broadcast()
+        )
+    };
+    let replica = replica.map(|range| format!("CURRENT_USER() = '{REPLICA_USER}@%' AND {}", within(&range)));
+    let allowed: String = spec.allow.iter().map(within).chain(replica).map(|one| format!(" OR {one}")).collect();
+    format!(
+        "IF (USER() LIKE '%@localhost'{allowed}) IS NOT TRUE THEN SIGNAL SQLSTATE '28000' SET MESSAGE_TEXT = 'address not allowed'; END IF"
+    )
+}
+
+/// For MariaDB. The variable of a user's name has the hash of the password. A user who was removed is locked: what it defined works on.
+pub fn mysql(spec: &Db) -> String {
+    let mut text = "CREATE TABLE IF NOT EXISTS roost_users (user VARCHAR(32) PRIMARY KEY) ENGINE = InnoDB;\n".to_owned();
+    text.extend(spec.databases.iter().map(|database| format!("CREATE DATABASE IF NOT EXISTS `{database}`;\n")));
+    let users: Vec<&str> = spec.users.keys().map(String::as_str).chain(spec.replica.as_ref().map(|_| REPLICA_USER)).collect();
+    text.extend(users.iter().map(|user| {
+        format!(
+            "INSERT IGNORE INTO roost_users VALUES ('{user}');\nCREATE USER IF NOT EXISTS `{user}` ACCOUNT LOCK;\n\
+             EXECUTE IMMEDIATE CONCAT('ALTER USER `{user}` IDENTIFIED BY PASSWORD ', QUOTE(@`{user}`), ' ACCOUNT UNLOCK');\n"
+        )
+    }));
+    if spec.replica.is_some() {
+        text += &format!(
+            "GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO {REPLICA_USER};\n"
+        );
+    }
+    for (user, own) in &spec.users {
+        // In a grant, `_` stands for any character.
+        text.extend(
+            own.databases.iter().map(|database| format!("GRANT ALL ON `{}`.* TO `{user}`;\n", database.replace('_', "\\_"))),
+        );
+        let stale = format!(
+            "SELECT db FROM db WHERE user = '{user}' AND host = '%' AND REPLACE(db, '\\\\', '') NOT IN {}",
+            in_list(&own.databases)
+        );
+        text += &for_each(&stale, &format!("CONCAT('REVOKE ALL ON `', found.db, '`.* FROM `{user}`')"));
+    }
+    let stale = format!("SELECT user FROM roost_users WHERE user NOT IN {}", in_list(&users));
+    text + &for_each(&stale, "CONCAT('ALTER USER IF EXISTS `', found.user, '` ACCOUNT LOCK')")
+}
+
+/// A list for `IN`, which takes no empty one.
+fn in_list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    format!("(''{})", names.into_iter().map(|name| format!(", '{name}'")).collect::<String>())
+}
+
+fn for_each(query: &str, statement: &str) -> String {
+    format!("DELIMITER //\nFOR found IN ({query}) DO EXECUTE IMMEDIATE {statement}; END FOR //\nDELIMITER ;\n")
+}
+
+fn ensure_role(name: &str, rights: &str) -> String {
+    format!("SELECT 'CREATE ROLE \"{name}\"' WHERE to_regrole('\"{name}\"') IS NULL \\gexec\nALTER ROLE \"{name}\" {rights};\n")
+}
+
+/// For psql. Each database belongs to a role of its own, which its users act as: so all of them can change all of its tables.
+pub fn postgresql(spec: &Db) -> String {
+    // The script reads the first line, and takes over those of these databases that an administrator has created.
+    let names: Vec<&str> = spec.databases.iter().map(String::as_str).collect();
+    let mut text = format!("-- databases: {}\n", names.join(" "));
+    text += &[ensure_role(REPLICA_USER, "LOGIN REPLICATION"), ensure_role("roost_users", "NOLOGIN")].concat();
+    // A client of the template blocks new databases, and what it leaves there would be in them.
+    text += "REVOKE ALL ON DATABASE template1 FROM PUBLIC;\n";
+    for database in &spec.databases {
+        text += &ensure_role(&format!("roost_owner_{database}"), "NOLOGIN");
+        text += &format!(
+            "SELECT 'CREATE DATABASE \"{database}\" OWNER \"roost_owner_{database}\"' \
+             WHERE NOT EXISTS (SELECT FROM pg_database WHERE datname = '{database}') \\gexec\n\
+             REVOKE ALL ON DATABASE \"{database}\" FROM PUBLIC;\n"
+        );
+    }
+    // All rights are taken and given in one transaction, so no client sees a gap.
+    text += "BEGIN;\nSELECT format('REVOKE %s FROM %s', roleid::regrole, member::regrole), format('ALTER ROLE %s NOLOGIN', member::regrole) \
+             FROM pg_auth_members WHERE pg_get_userbyid(roleid) LIKE 'roost\\_%' \
+             AND member IN (SELECT member FROM pg_auth_members WHERE roleid = 'roost_users'::regrole) \\gexec\n";
+    for (user, own) in &spec.users {
+        text += &format!("{}GRANT roost_users TO \"{user}\";\n", ensure_role(user, "LOGIN"));
+        text.extend(own.databases.iter().map(|database| {
+            let owner = format!("\"roost_owner_{database}\"");
+            format!("GRANT {owner} TO \"{user}\";\nALTER ROLE \"{user}\" IN DATABASE \"{database}\" SET role TO {owner};\n")
+        }));
+    }
+    text + "COMMIT;\n" + &replication_slot(spec.replica.is_some())
+}
+
+/// The slot that keeps the log for the replica. One that has lost its log is made anew, for the next replica.
+fn replication_slot(is_wanted: bool) -> String {
+    let slot = format!("FROM pg_replication_slots WHERE slot_name = '{REPLICA_USER}'");
+    if !is_wanted {
+        return format!(
+            "SELECT pg_terminate_backend(active_pid, 5000) {slot};\nSELECT pg_drop_replication_slot(slot_name) {slot};\n"
+        );
+    }
+    format!(
+        "SELECT pg_drop_replication_slot(slot_name) {slot} AND wal_status = 'lost';\n\
+         SELECT pg_create_physical_replication_slot('{REPLICA_USER}', true) WHERE NOT EXISTS (SELECT {slot});\n"
+    )
+}
+
+/// The rules for the socket inside the container. The role roost_loader exists only while a dump is loaded.
+const LOCAL_RULES: &str = "local roost_scratch roost_loader trust\nlocal all all peer\n";
+
+/// PostgreSQL's own rules about who connects from where.
+pub fn hba(spec: &Db, replica: Option<Ipv4Net>) -> String {
+    let clients = spec.allow.iter().map(|range| format!("host all all {range} scram-sha-256\n"));
+    let replica = replica.map(|range| format!("host replication {REPLICA_USER} {range} scram-sha-256\n"));
+    std::iter::once(LOCAL_RULES.to_owned()).chain(clients).chain(replica).collect()
+}

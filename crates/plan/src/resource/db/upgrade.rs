@@ -1,0 +1,235 @@
+//! The state machine that takes a database instance to another image.
+//!
+//! A helper container with the new image shares the primary's volume. It checks the new engine while the primary serves. For a major
+//! version, the primary then restarts without a network, and the helper converts a copy of its data. The firewall keeps clients out until
+//! the new version is healthy, so a failure in any phase can return to the old data without losing a write.
+
+use super::{current_report, is_ready, part_name};
+use api::{
+    ClusterState, Error, Name, Result, Span, Timestamp,
+    cluster::server::Liveness,
+    report::Phase,
+    resource::{
+        Db, Record, Spec,
+        db::{Previous, Upgrade, UpgradeAction, UpgradePhase},
+    },
+};
+
+/// The longest time for the checks, which include copying the image to the server, and for the first start of the new version.
+const STEP_TIMEOUT: Span = Span::seconds(1_800);
+
+/// The name of the container that checks the new image and converts the data.
+pub fn upgrade_helper(name: &Name) -> Result<Name> {
+    part_name(name, "upgrade")
+}
+
+/// Starts the upgrade that a changed image asks for, or carries out the requested action. Refuses changes that would disturb an upgrade.
+pub(super) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
+    let (name, action) = (&record.name, spec.upgrades.action);
+    spec.upgrades = before.upgrades.clone();
+    if let Some(upgrade) = before.upgrades.active() {
+        spec.upgrades.action = action;
+        return admit_during_upgrade(name, upgrade, spec, before);
+    }
+    if spec.server != before.server {
+        // The old version's data stays behind on the old primary's server.
+        spec.upgrades = Default::default();
+    }
+    match action {
+        Some(UpgradeAction::Cancel) => Err(Error::conflict(format!("no upgrade of {name} is running"))),
+        Some(UpgradeAction::Rollback) => roll_back(record, spec),
+        Some(UpgradeAction::Finalize) if !is_ready(state, name) => Err(not_ready(name, before)),
+        Some(UpgradeAction::Finalize) => {
+            let latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Finalized));
+            (spec.upgrades.latest, spec.upgrades.previous) = (latest, None);
+            Ok(spec)
+        }
+        None if spec.image.digest == before.image.digest => Ok(spec),
+        None => start_upgrade(state, record, spec, before),
+    }
+}
+
+fn admit_during_upgrade(name: &Name, upgrade: &Upgrade, mut spec: Db, before: &Db) -> Result<Db> {
+    if spec.image.digest == upgrade.image.digest {
+        spec.image = before.image.clone();
+    }
+    let fixed = |db: &Db| {
+        let tls = (db.tls.mode, db.tls.custom.clone());
+        (db.image.digest.clone(), db.server.clone(), db.replica.clone(), db.stopped, db.settings.clone(), db.limits, tls)
+    };
+    match spec.upgrades.action.take() {
+        None if fixed(&spec) == fixed(before) => Ok(spec),
+        Some(UpgradeAction::Cancel) if fixed(&spec) == fixed(before) => Ok(fail(spec, "the upgrade was cancelled")),
+        _ => Err(Error::conflict(format!("{name} is being upgraded"))
+            .hint(format!("wait until that is done, or cancel it: roost db upgrade {name} --cancel"))),
+    }
+}
+
+fn new_upgrade(started: Timestamp, spec: &Db, phase: UpgradePhase) -> Upgrade {
+    Upgrade { started, image: spec.image.clone(), phase, major: false, settings: Default::default(), message: String::new() }
+}
+
+fn not_ready(name: &Name, db: &Db) -> Error {
+    if db.stopped {
+        return Error::conflict(format!("{name} is stopped")).hint(format!("start it: roost db start {name}"));
+    }
+    Error::conflict(format!("{name} is not ready")).hint(format!("see: roost why {name}"))
+}
+
+fn start_upgrade(state: &ClusterState, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
+    let name = &record.name;
+    let is_crashing = current_report(state, name)
+        .is_some_and(|report| !report.is_ready() && (is_down(report.phase) || report.exit_code.is_some_and(|code| code != 0)));
+    if is_crashing && !before.stopped {
+        // Another image may be the repair. The container refuses data that its engine cannot read.
+        spec.history.upgrades += 1;
+        spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Done));
+        return Ok(spec);
+    }
+    if spec.stopped || spec.server != before.server || !is_ready(state, name) {
+        return Err(not_ready(name, before));
+    }
+    spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Checking));
+    Ok(Db { image: before.image.clone(), ..spec })
+}
+
+fn roll_back(record: &Record, mut spec: Db) -> Result<Db> {
+    let missing = || Error::conflict(format!("{} has no data from before a major upgrade to go back to", record.name));
+    let Previous { upgraded, image, settings } = spec.upgrades.previous.take().ok_or_else(missing)?;
+    (spec.image, spec.settings) = (image, settings);
+    spec.upgrades.latest = Some(Upgrade { major: true, ..new_upgrade(upgraded, &spec, UpgradePhase::RolledBack) });
+    spec.history.upgrades += 1;
+    spec.history.replica = record.changed;
+    Ok(spec)
+}
+
+/// Ends the running upgrade. A primary that has left its normal service restarts with the old image.
+fn fail(mut db: Db, reason: &str) -> Db {
+    if let Some(upgrade) = &mut db.upgrades.latest {
+        db.history.primary_restarts += u32::from(upgrade.phase != UpgradePhase::Checking);
+        upgrade.phase = UpgradePhase::Failed;
+        reason.clone_into(&mut upgrade.message);
+    }
+    db
+}
+
+const fn is_down(phase: Phase) -> bool {
+    matches!(phase, Phase::BackOff | Phase::Failed)
+}
+
+/// Why a container does not run, if it has failed.
+fn crash_message(state: &ClusterState, container: &Name) -> Option<String> {
+    let report = current_report(state, container).filter(|report| is_down(report.phase))?;
+    let lines: Vec<&str> = report.message.iter().chain(&report.last_lines).map(String::as_str).collect();
+    Some(format!("{container} does not start\n{}", lines.join("\n")))
+}
+
+/// The instance after the next step of its running upgrade, or None if there is no step to take now.
+///
+/// `helper_state` is the output of the helper's `upgrade_state`: a word, followed by lines with a message or with settings.
+pub fn advance_upgrade(state: &ClusterState, record: &Record, helper_state: Option<&str>, now: Timestamp) -> Option<Db> {
+    let Spec::Db(db) = &record.spec else { return None };
+    let (name, upgrade) = (&record.name, db.upgrades.active()?);
+    if upgrade.phase == UpgradePhase::Starting && is_ready(state, name) {
+        return Some(complete(db.clone(), upgrade, now));
+    }
+    let is_lost = !state.servers.contains_key(&db.server) || state.liveness(&db.server) == Liveness::Lost;
+    let is_late = upgrade.phase != UpgradePhase::Converting && now > record.changed.after(STEP_TIMEOUT);
+    let failure = (is_lost.then(|| format!("server {} does not answer", db.server)))
+        .or_else(|| crash_message(state, name))
+        .or_else(|| crash_message(state, &upgrade_helper(name).ok()?).filter(|_| upgrade.phase != UpgradePhase::Starting))
+        .or_else(|| is_late.then(|| format!("the upgrade made no progress for {STEP_TIMEOUT}")));
+    match failure {
+        Some(reason) => Some(fail(db.clone(), reason.trim())),
+        None => apply_helper_state(db.clone(), helper_state?).filter(|next| next != db),
+    }
+}
+
+fn apply_helper_state(mut db: Db, state: &str) -> Option<Db> {
+    let (word, text) = state.split_once('\n')?;
+    let upgrade = db.upgrades.latest.as_mut()?;
+    let (phase, message) = match (upgrade.phase, word) {
+        (UpgradePhase::Starting, _) => return None,
+        (_, "failed") => return Some(fail(db, text.trim())),
+        (UpgradePhase::Checking, "compatible") => (UpgradePhase::Starting, "starting with the new image"),
+        (UpgradePhase::Checking, "checked") => {
+            upgrade.major = true;
+            (UpgradePhase::Converting, text.trim())
+        }
+        (UpgradePhase::Converting, "converted") => {
+            let pairs = text.lines().filter_map(|line| line.split_once('='));
+            upgrade.settings = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+            (UpgradePhase::Starting, "starting the new version")
+        }
+        (phase, "working") => (phase, text.trim()),
+        _ => return None,
+    };
+    db.history.primary_restarts += u32::from(phase != upgrade.phase);
+    (upgrade.phase, upgrade.message) = (phase, message.to_owned());
+    Some(db)
+}
+
+/// Makes the new image that of the instance. The replica has run the old image so far, and follows now.
+fn complete(mut db: Db, upgrade: &Upgrade, now: Timestamp) -> Db {
+    let image = std::mem::replace(&mut db.image, upgrade.image.clone());
+    if upgrade.major {
+        db.upgrades.previous = Some(Previous { upgraded: upgrade.started, image, settings: db.settings.clone() });
+        db.settings.extend(upgrade.settings.clone());
+        db.history.replica = now;
+    }
+    // The primary has had this restart already, so its sum stays the same.
+    db.history.upgrades += 1;
+    db.history.primary_restarts = db.history.primary_restarts.saturating_sub(1);
+    db.upgrades.latest = Some(Upgrade { phase: UpgradePhase::Done, message: String::new(), ..upgrade.clone() });
+    db
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checking() -> Db {
+        let text = r#"{"engine": "mysql", "server": "s1", "image": {"name": "old", "digest": "a"}, "replication": {},
+            "upgrades": {"latest": {"started": 5, "image": {"name": "new", "digest": "b"}, "phase": "checking"}}}"#;
+        serde_json::from_str(text).unwrap()
+    }
+
+    fn phase(db: &Db) -> (UpgradePhase, u32) {
+        (db.upgrades.latest.as_ref().unwrap().phase, db.history.upgrades + db.history.primary_restarts)
+    }
+
+    #[test]
+    fn a_major_upgrade_changes_the_image_and_the_replica_only_at_its_end() {
+        assert_eq!(apply_helper_state(checking(), "converted\n"), None, "the primary still takes writes");
+        let converting = apply_helper_state(checking(), "checked\nstopping\n").unwrap();
+        assert_eq!(phase(&converting), (UpgradePhase::Converting, 1));
+        assert_eq!(apply_helper_state(converting.clone(), "checked\nstopping\n"), None);
+        let starting = apply_helper_state(converting, "converted\ncollation_server=a\n").unwrap();
+        assert_eq!((phase(&starting), starting.image.name.as_str()), ((UpgradePhase::Starting, 2), "old"));
+        let done = complete(starting.clone(), starting.upgrades.active().unwrap(), Timestamp(9));
+        assert_eq!(
+            (phase(&done), done.image.name.as_str(), done.history.replica),
+            ((UpgradePhase::Done, 2), "new", Timestamp(9))
+        );
+        assert_eq!(done.settings["collation_server"], "a");
+        assert!(done.upgrades.previous.is_some_and(|old| old.image.name == "old" && old.settings.is_empty()));
+    }
+
+    #[test]
+    fn a_failure_restarts_only_a_primary_that_has_stopped_serving() {
+        assert_eq!(phase(&apply_helper_state(checking(), "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 0));
+        let converting = apply_helper_state(checking(), "checked\n").unwrap();
+        assert_eq!(phase(&apply_helper_state(converting, "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 2));
+    }
+
+    #[test]
+    fn a_running_upgrade_admits_new_users_and_no_new_settings() {
+        let (name, before) = ("db".parse().unwrap(), checking());
+        let upgrade = before.upgrades.active().unwrap();
+        let admitted = |spec: Db| admit_during_upgrade(&name, upgrade, spec, &before);
+        assert_eq!(admitted(Db { image: upgrade.image.clone(), ..checking() }).unwrap(), before);
+        assert!(admitted(Db { databases: ["shop".to_owned()].into(), ..checking() }).is_ok());
+        assert!(admitted(Db { settings: [("a".to_owned(), "1".to_owned())].into(), ..checking() }).is_err());
+        assert!(admitted(Db { stopped: true, ..checking() }).is_err());
+    }
+}

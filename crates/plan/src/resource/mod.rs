@@ -1,0 +1,182 @@
+//! What nouns come to: containers, jobs, forwarded ports and texts of files. Computed from the snapshot whenever it says something else, and stored nowhere.
+
+pub(crate) mod config_dir;
+pub(crate) mod db;
+mod endpoint;
+mod listen_ports;
+pub(crate) mod network;
+pub mod proxy;
+
+use api::{
+    ClusterState, Name, Result,
+    assignment::{ProjectedContent, ProjectedText},
+    cluster::state::Forward,
+    resource::{Kind, Record, Spec},
+    spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
+};
+use imbl::OrdMap;
+use proxy::backends::{Member, Resolver};
+use std::{net::Ipv4Addr, sync::Arc};
+
+/// What one record comes to.
+#[derive(Default)]
+pub struct Expansion {
+    /// Containers, each with a name that is nobody else's. They keep their places and their files as all do, as long as they are here.
+    pub containers: Vec<ContainerSpec>,
+    /// Jobs, for what may move between servers.
+    pub jobs: Vec<JobSpec>,
+    /// A port that the kernel forwards.
+    pub forward: Option<Forward>,
+    /// Files, by name, that a running container of the record can check before they replace its own.
+    pub checked: Vec<(String, ProjectedText)>,
+    /// Texts by what files call them: see [`api::spec::Source::Rendered`].
+    texts: Vec<(String, ProjectedText)>,
+}
+
+/// What a record comes to now.
+pub fn expand_record(state: &ClusterState, record: &Record) -> Expansion {
+    expand_with_resolver(&Resolver::new(state), record)
+}
+
+fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
+    let state = resolver.cluster_state();
+    match &record.spec {
+        Spec::Backup(_) => Expansion::default(),
+        Spec::Db(spec) => db::clients::expand(state, record, spec),
+        Spec::Endpoint(spec) => endpoint::expand(state, record, spec),
+        Spec::Lb(spec) => proxy::load_balancer::expand(resolver, record, spec),
+        Spec::Vip(spec) => proxy::vip::expand(state, record, spec),
+        Spec::Webserver(spec) => proxy::webserver::expand(resolver, record, spec),
+        Spec::Config(_)
+        | Spec::Pool(_)
+        | Spec::Share(_)
+        | Spec::Secret(_)
+        | Spec::Network(_)
+        | Spec::Rule(_)
+        | Spec::Webhook(_) => Expansion::default(),
+    }
+}
+
+/// All that expansions take from plans and reports. While it, the records, the servers and the certificates stay, so do expansions.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ExpansionInputs {
+    members: Vec<Vec<Member>>,
+    replicas: Vec<Option<Ipv4Addr>>,
+    db_clients: Vec<db::clients::Access>,
+    checked_by_keepalived: Vec<Option<Ipv4Addr>>,
+}
+
+/// What expansions take from plans and reports now.
+pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
+    let resolver = Resolver::new(state);
+    ExpansionInputs {
+        members: proxy::backends::all(state).map(|backend| resolver.members(&backend)).collect(),
+        replicas: state.records.of_kind(Kind::Db).map(|record| db::replica_address(state, &record.name)).collect(),
+        db_clients: db::clients::all_access(state),
+        checked_by_keepalived: proxy::instances::checked_addresses(state),
+    }
+}
+
+/// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
+pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record>) -> Result<Record> {
+    proxy::instances::check(state, &record, before)?;
+    let before = before.map(|before| &before.spec);
+    listen_ports::check(&record.name, &record.spec, before)?;
+    let spec = match (record.spec.clone(), before) {
+        (Spec::Db(spec), Some(Spec::Db(before))) => db::clients::admit(state, &record, spec, Some(before))?.into(),
+        (Spec::Db(spec), _) => db::clients::admit(state, &record, spec, None)?.into(),
+        (Spec::Lb(spec), Some(Spec::Lb(before))) => proxy::load_balancer::admit(state, &record.name, spec, Some(before))?.into(),
+        (Spec::Lb(spec), _) => proxy::load_balancer::admit(state, &record.name, spec, None)?.into(),
+        (Spec::Vip(spec), _) => proxy::vip::admit(state, &record.name, spec, before.and_then(Spec::floating_ip))?.into(),
+        (Spec::Webserver(spec), _) => {
+            proxy::webserver::admit(state, &record.name, spec, before.and_then(Spec::floating_ip))?.into()
+        }
+        (Spec::Network(spec), Some(Spec::Network(before))) => network::admit(state, &record.name, spec, Some(before))?.into(),
+        (Spec::Network(spec), _) => network::admit(state, &record.name, spec, None)?.into(),
+        (Spec::Rule(spec), _) => network::rule::admit(state, spec)?.into(),
+        (spec, _) => spec,
+    };
+    Ok(Record { spec, ..record })
+}
+
+/// What there is of a kind without anybody having made it.
+pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
+    if kind == Kind::Network { network::default_network(state) } else { None }
+}
+
+/// Puts into a snapshot what its records come to, in the place of what they came to before.
+pub fn expand(state: &mut ClusterState) {
+    let seen = state.clone();
+    let resolver = Resolver::new(&seen);
+    (state.owners, state.rendered, state.forwards) = Default::default();
+    for record in seen.records.all() {
+        let Expansion { containers, jobs, forward, texts, .. } = expand_with_resolver(&resolver, record);
+        let names = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name));
+        state.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
+        containers.into_iter().for_each(|spec| insert_if_changed(&mut state.containers, spec.name.clone(), spec));
+        jobs.into_iter().for_each(|spec| insert_if_changed(&mut state.jobs, spec.name.clone(), spec));
+        state.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
+        state
+            .rendered
+            .extend(texts.into_iter().map(|(key, text)| (key, ProjectedContent { version: content_version(&text), text })));
+    }
+    for gone in seen.owners.keys().filter(|name| !state.owners.contains_key(*name)) {
+        state.containers.remove(gone);
+        state.jobs.remove(gone);
+    }
+}
+
+/// An equal spec stays the same one in memory.
+fn insert_if_changed<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, spec: T) {
+    if all.get(&name).is_none_or(|known| **known != spec) {
+        all.insert(name, Arc::new(spec));
+    }
+}
+
+/// The name of one of a record's several containers.
+fn part_name(name: &Name, part: impl std::fmt::Display) -> Result<Name> {
+    let long = |_| api::Error::usage(format!("{name}-{part} is too long for a container: choose a shorter name than {name}"));
+    Name::parse("container", &format!("{name}-{part}")).map_err(long)
+}
+
+/// The container of a record's own name, which is there as long as the record is.
+fn container_spec(record: &Record, template: PodTemplate) -> ContainerSpec {
+    ContainerSpec {
+        name: record.name.clone(),
+        template: Arc::new(template),
+        server: None,
+        address: None,
+        avoid: Vec::new(),
+        hosts: Vec::new(),
+        offers: Offers::default(),
+        power: Power::On,
+        restarts: 0,
+        grace: None,
+        remove_on_exit: false,
+        created: record.created,
+    }
+}
+
+/// What the container of a pod of one is called.
+fn main_name() -> Name {
+    match Name::parse("container", "main") {
+        Ok(name) => name,
+        Err(_) => unreachable!("main is a name"),
+    }
+}
+
+/// An encrypted text begins with a random nonce of so many digits.
+const NONCE_DIGITS: usize = 24;
+
+/// A key rotation keeps the nonce of a secret, so it reloads no service.
+fn content_version(text: &ProjectedText) -> u64 {
+    match text {
+        ProjectedText::Plain(text) => fingerprint(text.as_bytes()),
+        ProjectedText::Sealed(text) => fingerprint(text.get(..NONCE_DIGITS).unwrap_or(text).as_bytes()),
+    }
+}
+
+/// A number that another text hardly ever has: FNV-1a with 64 bits (RFC 9923).
+fn fingerprint(text: &[u8]) -> u64 {
+    text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+}

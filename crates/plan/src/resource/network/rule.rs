@@ -1,0 +1,83 @@
+//! Rules: what stands against one, and what each network's part on a server is told of them.
+
+use crate::resource::network;
+use api::{
+    ClusterState, Error, Name, Result,
+    network::dataplane::CrossNetworkRule,
+    resource::{Kind, Network, NetworkType, Rule, Spec, network::DEFAULT, rule::Action},
+};
+use ipnet::Ipv4Net;
+
+fn all(state: &ClusterState) -> impl Iterator<Item = (&Name, &Rule)> {
+    state.records.of_kind(Kind::Rule).filter_map(|record| match &record.spec {
+        Spec::Rule(rule) => Some((&record.name, rule)),
+        _ => None,
+    })
+}
+
+/// A rule, if the networks are there and can meet.
+pub(crate) fn admit(state: &ClusterState, rule: Rule) -> Result<Rule> {
+    let of = |name: &Name| -> Result<bool> {
+        if name.as_str() == DEFAULT {
+            return Ok(false);
+        }
+        let network: &Network = network::by_name(state, name)
+            .ok_or_else(|| Error::not_found(format!("no network {name}")).hint("see: roost network list"))?;
+        if network.lan.is_some() {
+            return Err(Error::usage(format!("network {name} is on a physical LAN, where rules have no effect"))
+                .hint("let the containers join a common network"));
+        }
+        Ok(network.kind == NetworkType::Wireguard)
+    };
+    match (of(&rule.from)?, of(&rule.to)?) {
+        (true, false) | (false, true) => Err(Error::conflict(format!(
+            "networks {} and {} cannot meet: what the one sends between servers is encrypted, what the other sends is not",
+            rule.from, rule.to
+        ))),
+        _ => Ok(rule),
+    }
+}
+
+/// Addresses of a network.
+fn range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
+    if name.as_str() == DEFAULT { Some(state.cluster.as_ref()?.range) } else { network::by_name(state, name)?.subnet }
+}
+
+/// Rules that a network is named in.
+pub(crate) fn involving<'a>(state: &'a ClusterState, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
+    all(state).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
+}
+
+/// Rules that let one network connect to another, except those that a `deny` cancels.
+pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec<&'a Rule> {
+    let rules = all(state).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
+    let (mut allows, denies): (Vec<_>, Vec<_>) = rules.partition(|rule| rule.action == Action::Allow);
+    allows.retain(|allow| {
+        denies.iter().all(|deny| deny.port.is_some() && (deny.port, deny.protocol) != (allow.port, allow.protocol))
+    });
+    allows
+}
+
+/// A `deny` rule from one network to another.
+pub(crate) fn denying<'a>(state: &'a ClusterState, from: &str, to: &str) -> Option<&'a Name> {
+    let denies = |rule: &Rule| rule.action == Action::Deny && rule.from.as_str() == from && rule.to.as_str() == to;
+    all(state).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
+}
+
+/// What a network's parts are told.
+pub(crate) fn crossings(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
+    let crossing = |(_, rule): (&Name, &Rule)| {
+        let (from, to) = (range(state, &rule.from)?, range(state, &rule.to)?);
+        let port = rule.port.map(|port| (rule.protocol, port));
+        Some(CrossNetworkRule { allowed: rule.action == Action::Allow, from, to, port })
+    };
+    involving(state, network).filter_map(crossing).collect()
+}
+
+/// Networks that a server has to have a part of, since containers here may connect to some there, or be connected to: those that rules join
+/// with one of these. The cluster's own is on every server.
+pub(crate) fn connected_networks<'a>(state: &'a ClusterState, here: &[&'a Name]) -> Vec<&'a Name> {
+    let joins = all(state).filter(|(_, rule)| rule.action == Action::Allow).map(|(_, rule)| (&rule.from, &rule.to));
+    let is_here = |name: &Name| name.as_str() == DEFAULT || here.contains(&name);
+    joins.flat_map(|(from, to)| [(from, to), (to, from)]).filter(|(one, _)| is_here(one)).map(|(_, other)| other).collect()
+}

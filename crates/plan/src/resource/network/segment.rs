@@ -1,0 +1,100 @@
+//! Each server's part of networks: which it has, and what leads to the others.
+
+use super::rule;
+use crate::{network::mesh, resource::network};
+use api::{
+    ClusterState, Name,
+    cluster::server::ServerSpec,
+    network::dataplane::{BgpSpeaker, EncryptedPeer, Segment, Uplink},
+    plan::Placement,
+    resource::{Network, NetworkType},
+};
+use std::{
+    cell::LazyCell,
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// A server's part of every network that pods of it are in, and of those whose routes it tells or whose packets it relays.
+pub(crate) fn segments<'a>(
+    state: &'a ClusterState,
+    own: &ServerSpec,
+    here: impl Iterator<Item = &'a Name>,
+) -> BTreeMap<Name, Segment> {
+    let mut segments = BTreeMap::new();
+    let is_relay = mesh::is_relay(state, own);
+    let relays = |network: &Network| is_relay && network.kind == NetworkType::Wireguard;
+    // Routes are told before the first container needs them.
+    let always_present = network::all(state).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
+    let mut here: Vec<&Name> = here.chain(always_present.map(|(name, _)| name)).collect();
+    here.extend(rule::connected_networks(state, &here));
+    for name in here {
+        if !segments.contains_key(name)
+            && let Some(segment) = network::by_name(state, name)
+                .filter(|network| network.is_on(&own.name) || relays(network))
+                .and_then(|network| segment(state, name, network, own))
+        {
+            segments.insert(name.clone(), segment);
+        }
+    }
+    add_remotes(state, own, &mut segments);
+    segments
+}
+
+fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpec) -> Option<Segment> {
+    let others = state.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
+    let slices = others.filter_map(|server| Some((network.server_subnet(server.number)?, server)));
+    let beyond = match network.kind {
+        NetworkType::Vxlan => Uplink::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
+        NetworkType::Bridge => network.lan.clone().map_or(Uplink::Nowhere, Uplink::Lan),
+        NetworkType::Routed => Uplink::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
+        NetworkType::Bgp => Uplink::Announced(speaker(state, network, own)?),
+        // Whose key is not known yet is another version, and cannot be spoken with.
+        NetworkType::Wireguard => {
+            let keeper = |server: &ServerSpec| Some(EncryptedPeer { address: server.address, key: server.facts.wireguard? });
+            Uplink::Encrypted(slices.filter_map(|(slice, server)| Some((slice, keeper(server)?))).collect())
+        }
+    };
+    let (range, subnet) = (network.subnet?, network.server_subnet(own.number)?);
+    let crossings = rule::crossings(state, name);
+    Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
+}
+
+/// With whom a server speaks of routes: with all others, or as reflector or by them. None: BGP is spoken over IPv4 here.
+pub(crate) fn speaker(state: &ClusterState, network: &Network, own: &ServerSpec) -> Option<BgpSpeaker> {
+    let bgp = network.bgp.clone().unwrap_or_default();
+    let v4 = |server: &ServerSpec| if let IpAddr::V4(address) = server.address { Some(address) } else { None };
+    let reflects = |server: &ServerSpec| bgp.reflectors.contains(&server.name);
+    let others = state.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
+    let peers = others.filter(|server| bgp.reflectors.is_empty() || reflects(own) || reflects(server));
+    let servers = peers.filter_map(|server| Some((v4(server)?, reflects(own) && !reflects(server)))).collect();
+    Some(BgpSpeaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
+}
+
+/// Which instance has each address of each network.
+type AddressOwners<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
+
+/// One pass over the plan serves all networks. Of two instances with one address, which is so while one takes the other's place, the younger
+/// counts.
+fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
+    let mut found = AddressOwners::new();
+    for (_, placement) in state.placements() {
+        for lease in &placement.leases {
+            let known = found.entry(&lease.network).or_default().entry(lease.address).or_insert(placement);
+            if known.id < placement.id {
+                *known = placement;
+            }
+        }
+    }
+    found
+}
+
+/// Tells the tunnels the server of each address that is in use elsewhere.
+fn add_remotes(state: &ClusterState, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
+    let holders = LazyCell::new(|| address_owners(state));
+    for (name, segment) in segments {
+        let Uplink::Tunnel { remotes, .. } = &mut segment.beyond else { continue };
+        let far = holders.get(name).into_iter().flatten().filter(|(_, placement)| placement.server != own.name);
+        remotes.extend(far.filter_map(|(address, placement)| Some((*address, state.servers.get(&placement.server)?.address))));
+    }
+}

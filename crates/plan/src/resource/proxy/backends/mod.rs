@@ -1,0 +1,195 @@
+//! The addresses behind backends. Balancers get addresses instead of names, so they keep connections open and wait for no DNS cache.
+
+pub(crate) mod missing;
+
+use crate::{
+    network::{
+        dns_names::{address, is_routable, routable_by_slot},
+        services::{Offering, offerings},
+    },
+    planner::cluster_view::ClusterView,
+    workload::{self, Workload},
+};
+use api::{
+    ClusterState, Name, Timestamp,
+    plan::Placement,
+    report::CheckState,
+    resource::{Backend, Kind, Record, Spec, frontend::backend::BackendTarget, webserver::Destination},
+};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, SocketAddrV4},
+};
+
+/// One address behind a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// `10.0.4.20:9000`, or a name with a port that the balancer resolves by DNS.
+    pub target: String,
+    /// The name of the backend, if it has one.
+    pub label: Option<Name>,
+    /// Its share of the requests.
+    pub weight: u8,
+    /// It is a fixed address in the cluster at which no healthy container is.
+    pub vacant: bool,
+}
+
+impl Member {
+    /// Its address, unless it is a name.
+    pub fn address(&self) -> Option<SocketAddrV4> {
+        self.target.parse().ok()
+    }
+
+    /// Its host name, unless it is an address.
+    pub fn dns_name(&self) -> Option<&str> {
+        self.target.split(':').next().filter(|_| self.address().is_none())
+    }
+
+    /// What HAProxy calls it. Another address is another name.
+    pub fn name(&self) -> String {
+        self.label.as_ref().map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
+    }
+}
+
+/// Finds members in one snapshot. Each index is built when it is first needed.
+pub struct Resolver<'a> {
+    state: &'a ClusterState,
+    view: OnceCell<ClusterView<'a>>,
+    offerings: OnceCell<Vec<Offering<'a>>>,
+    workloads: OnceCell<BTreeMap<&'a str, Workload<'a>>>,
+    healthy: OnceCell<BTreeSet<Ipv4Addr>>,
+}
+
+impl<'a> Resolver<'a> {
+    pub const fn new(state: &'a ClusterState) -> Self {
+        Self { state, view: OnceCell::new(), offerings: OnceCell::new(), workloads: OnceCell::new(), healthy: OnceCell::new() }
+    }
+
+    pub const fn cluster_state(&self) -> &'a ClusterState {
+        self.state
+    }
+
+    fn view(&self) -> &ClusterView<'a> {
+        self.view.get_or_init(|| ClusterView::new(self.state, Timestamp::default()))
+    }
+
+    /// The members of several backends, each address once.
+    pub fn pool(&self, backends: &[Backend]) -> Vec<Member> {
+        let mut seen = BTreeSet::new();
+        backends.iter().flat_map(|backend| self.members(backend)).filter(|member| seen.insert(member.target.clone())).collect()
+    }
+
+    /// The members of one backend.
+    pub fn members(&self, backend: &Backend) -> Vec<Member> {
+        let member = |target: String, vacant| Member { target, label: backend.label.clone(), weight: backend.weight, vacant };
+        let found = match &backend.place {
+            BackendTarget::Address(at) => return vec![member(at.to_string(), self.is_vacant(*at.ip()))],
+            BackendTarget::Service(name, port) => self.resolve_service(name, *port),
+            BackendTarget::Job(name, port) => self.resolve_workload(name.as_str(), *port).unwrap_or_default(),
+            BackendTarget::Host(host, port) => match self.resolve_host(host, *port) {
+                Ok(found) => found,
+                Err(name) => return vec![member(format!("{name}:{port}"), false)],
+            },
+        };
+        found.into_iter().map(|at| member(at.to_string(), false)).collect()
+    }
+
+    /// The instances of the service, job or container that a host name means; else the name to ask DNS for.
+    fn resolve_host(&self, host: &str, port: u16) -> Result<Vec<SocketAddrV4>, String> {
+        if let Some(service) = service_name(host) {
+            return Ok(self.resolve_service(&service, Some(port)));
+        }
+        let name = workload_name(self.state, host).ok_or_else(|| host.to_owned())?;
+        self.resolve_workload(name, Some(port)).ok_or_else(|| format!("{name}.{}", domain(self.state)))
+    }
+
+    fn resolve_service(&self, name: &Name, port: Option<u16>) -> Vec<SocketAddrV4> {
+        let offered = self.offerings.get_or_init(|| offerings(self.state)).iter().filter_map(|own| {
+            let open = own.running.as_ref().filter(|open| open.state != CheckState::Critical)?;
+            Some(SocketAddrV4::new(open.address, own.offers.services.get(name)?.port))
+        });
+        let all = offered.chain(self.state.registered.get(name).into_iter().flatten().copied());
+        all.map(|at| SocketAddrV4::new(*at.ip(), port.unwrap_or(at.port()))).filter(|at| at.port() != 0).collect()
+    }
+
+    fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
+        let all = self.workloads.get_or_init(|| {
+            // Jobs come first, and keep a name that they share with their base container.
+            let all: Vec<_> = workload::workloads(self.state).collect();
+            all.into_iter().rev().map(|workload| (workload.name.as_str(), workload)).collect()
+        });
+        let workload = *all.get(name)?;
+        let offered = workload.offers().services.values().next().map(|offer| offer.port);
+        let port = port.or(offered).or(workload.template().publish.first().map(|port| port.container)).unwrap_or(80);
+        let at = |placement: &Placement| {
+            Some(SocketAddrV4::new(address(self.state, workload.template_of(placement)?, placement)?, port))
+        };
+        Some(routable_by_slot(self.view(), workload.placements()).into_values().filter_map(at).collect())
+    }
+
+    fn is_vacant(&self, address: Ipv4Addr) -> bool {
+        let healthy = self.healthy.get_or_init(|| {
+            self.state.placements().filter(|(_, one)| is_routable(self.view(), one)).map(|(_, one)| one.address).collect()
+        });
+        !healthy.contains(&address) && is_container_address(self.state, address)
+    }
+}
+
+/// Whether a container of the cluster's own network can have this address.
+pub fn is_container_address(state: &ClusterState, address: Ipv4Addr) -> bool {
+    state.servers.values().any(|server| server.subnet.contains(&address) && server.gateway() != address)
+}
+
+fn domain(state: &ClusterState) -> &str {
+    state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
+}
+
+/// `web` of `web`, `web.app` and `web.internal`.
+fn workload_name<'a>(state: &ClusterState, host: &'a str) -> Option<&'a str> {
+    let (name, rest) = host.split_once('.').unwrap_or((host, "app"));
+    (rest == "app" || rest == domain(state)).then_some(name)
+}
+
+/// `minio` of `minio.consul` and `minio.service.consul`.
+fn service_name(host: &str) -> Option<Name> {
+    host.strip_suffix(".service.consul").or(host.strip_suffix(".consul"))?.parse().ok()
+}
+
+/// Every backend of every load balancer and site.
+pub fn all(state: &ClusterState) -> impl Iterator<Item = Backend> {
+    proxy_records(state).flat_map(record_backends)
+}
+
+fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Record> {
+    state.records.of_kind(Kind::Lb).chain(state.records.of_kind(Kind::Webserver)).map(AsRef::as_ref)
+}
+
+fn record_backends(record: &Record) -> Vec<Backend> {
+    let proxied = |(_, to)| if let Destination::Backend(backend) = to { Some(backend) } else { None };
+    match &record.spec {
+        Spec::Lb(lb) => lb.backends.clone(),
+        Spec::Webserver(webserver) => webserver.sites.values().flat_map(|site| site.destinations()).filter_map(proxied).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// A load balancer or web server that finds a container by its name.
+pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Record> {
+    let names = |backend: &Backend| match &backend.place {
+        BackendTarget::Job(name, _) => name == container,
+        BackendTarget::Host(host, _) => workload_name(state, host) == Some(container.as_str()),
+        BackendTarget::Address(_) | BackendTarget::Service(..) => false,
+    };
+    proxy_records(state).find(|record| record_backends(record).iter().any(names)).filter(|_| !state.jobs.contains_key(container))
+}
+
+/// Services that backends name.
+pub fn backend_services(state: &ClusterState) -> BTreeSet<Name> {
+    let service = |backend: Backend| match backend.place {
+        BackendTarget::Service(name, _) => Some(name),
+        BackendTarget::Host(host, _) => service_name(&host),
+        BackendTarget::Address(_) | BackendTarget::Job(..) => None,
+    };
+    all(state).filter_map(service).collect()
+}

@@ -1,0 +1,39 @@
+//! Which certificates are ordered from a CA, and when.
+
+use api::{
+    ClusterState, Timestamp,
+    resource::{Acme, frontend::https::Issued},
+};
+use std::collections::BTreeMap;
+
+/// Host names whose certificates come from a CA. Where several sites have one name, the latest request counts.
+pub fn acme_hosts(state: &ClusterState) -> BTreeMap<&str, &Acme> {
+    let fronts = state.records.all().flat_map(|record| record.spec.fronts());
+    let mut all: Vec<_> = fronts.filter_map(|front| front.host.zip(front.acme)).collect();
+    all.sort_by_key(|(_, acme)| acme.attempt);
+    all.into_iter().collect()
+}
+
+/// When the next order is due. None: at once, because nothing has been ordered as it is now asked for.
+pub fn order_due(acme: &Acme, issued: Option<&Issued>) -> Option<Timestamp> {
+    let is_same_ca = |issued: &Issued| issued.url == acme.url && issued.key_id.as_deref() == acme.key_id();
+    let stands = |issued: &&Issued| is_same_ca(issued) && (issued.error.is_none() || issued.attempt >= acme.attempt);
+    issued.filter(stands).map(|issued| issued.due)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_request_repeats_only_an_order_that_failed() {
+        let acme = Acme { email: "a@b.example".into(), url: "https://ca".into(), ca: None, dns: false, attempt: 2, eab: None };
+        let good = Issued { url: acme.url.clone(), attempt: 1, due: Timestamp(9), ..Issued::default() };
+        let failed = Issued { error: Some("no".into()), ..good.clone() };
+        let due = |issued: Issued| order_due(&acme, Some(&issued));
+        assert_eq!((order_due(&acme, None), due(good.clone()), due(failed.clone())), (None, Some(Timestamp(9)), None));
+        assert_eq!(due(Issued { attempt: 2, ..failed }), Some(Timestamp(9)));
+        assert_eq!(due(Issued { key_id: Some("another account".into()), ..good.clone() }), None);
+        assert_eq!(due(Issued { url: "https://staging".into(), ..good }), None);
+    }
+}

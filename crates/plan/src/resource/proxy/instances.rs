@@ -1,0 +1,114 @@
+//! The containers of a web server or load balancer, one on each of its servers.
+//!
+//! A single container has the record's name. Several are named after their servers, and share the record's name in DNS. When the
+//! number of servers changes, a container that stays is renamed while it runs.
+
+use crate::resource::{container_spec, part_name};
+use api::{
+    ClusterState, Error, Name, Result,
+    network::request_chain::{Link, Part},
+    resource::Record,
+    spec::{ContainerSpec, PodTemplate},
+};
+use std::{net::Ipv4Addr, sync::Arc};
+
+fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> {
+    if servers == std::slice::from_ref(server) { Ok(name.clone()) } else { part_name(name, server) }
+}
+
+/// Refuses a new server that is not in the cluster, and a name that is too long for the containers.
+pub(crate) fn check(state: &ClusterState, record: &Record, before: Option<&Record>) -> Result<()> {
+    let (servers, known) = (record.spec.instance_servers(), before.map(|before| before.spec.instance_servers()));
+    let mut new = servers.iter().filter(|server| known.is_none_or(|known| !known.contains(server)));
+    if let Some(server) = new.find(|server| !state.servers.contains_key(*server)) {
+        return Err(Error::not_found(format!("no server {server}")).hint("see: roost server list"));
+    }
+    servers.iter().try_for_each(|server| container_name(&record.name, servers, server).map(drop))
+}
+
+/// A record's containers. A server that has left the cluster has none, unless all have left: the waiting containers then show why.
+pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: PodTemplate) -> Vec<ContainerSpec> {
+    let servers = record.spec.instance_servers();
+    template.naming.aliases.extend((servers.len() > 1).then(|| record.name.clone()));
+    let is_member = |server: &Name| state.servers.contains_key(server);
+    let has_member = servers.iter().any(is_member);
+    let container = |server: &Name| {
+        let name = container_name(&record.name, servers, server).ok()?;
+        Some(ContainerSpec { name, server: Some(server.clone()), ..container_spec(record, template.clone()) })
+    };
+    servers.iter().filter(|server| is_member(server) || !has_member).filter_map(container).collect()
+}
+
+/// The address of a record's container on one of its servers.
+pub(crate) fn address(state: &ClusterState, record: &Record, server: &Name) -> Option<Ipv4Addr> {
+    let servers = Some(record.spec.instance_servers()).filter(|servers| servers.contains(server))?;
+    let name = container_name(&record.name, servers, server).ok()?;
+    Some(state.container_plans.get(&name)?.placement.as_ref()?.address)
+}
+
+/// The addresses of all containers that keepalived checks.
+pub(crate) fn checked_addresses(state: &ClusterState) -> Vec<Option<Ipv4Addr>> {
+    let floating = api::resource::Kind::MANAGED.iter().flat_map(|kind| state.records.of_kind(*kind));
+    let floating = floating.filter(|record| record.spec.floating_ip().is_some());
+    floating.flat_map(|record| record.spec.instance_servers().iter().map(move |server| address(state, record, server))).collect()
+}
+
+/// The old and new names of the containers that `record` renames. The commit that stores it must move their plans.
+pub fn renames(state: &ClusterState, record: &Record) -> Result<Vec<(Name, Name)>> {
+    let Some(before) = state.records.get(record.spec.kind(), &record.name) else { return Ok(Vec::new()) };
+    let (old, new) = (before.spec.instance_servers(), record.spec.instance_servers());
+    let mut all = Vec::new();
+    for server in old {
+        let (from, to) = (container_name(&record.name, old, server)?, container_name(&record.name, new, server)?);
+        if from == to {
+            continue;
+        }
+        if state.containers.contains_key(&to) || state.jobs.contains_key(&to) || state.servers.contains_key(&to) {
+            return Err(Error::conflict(format!("{from} would be renamed to {to}, and that name is taken")));
+        }
+        if state.container_plans.contains_key(&to) || state.job_plans.contains_key(&to) {
+            return Err(Error::conflict(format!("{to} is still being removed")).hint("try again in a moment"));
+        }
+        all.push((from, to));
+    }
+    Ok(all)
+}
+
+/// The snapshot against which the containers of `record` are admitted: those that stay have their new names, and the others are gone.
+pub fn with_renames(state: &ClusterState, record: &Record) -> Result<ClusterState> {
+    let (kind, servers, mut next) = (record.spec.kind(), record.spec.instance_servers(), state.clone());
+    let Some(before) = state.records.get(kind, &record.name).filter(|before| before.spec.instance_servers() != servers) else {
+        return Ok(next);
+    };
+    for (from, to) in renames(state, record)? {
+        let (spec, plan, owner) = (next.containers.remove(&from), next.container_plans.remove(&from), next.owners.remove(&from));
+        next.containers
+            .extend(spec.map(|spec| (to.clone(), Arc::new(ContainerSpec { name: to.clone(), ..ContainerSpec::clone(&spec) }))));
+        next.container_plans.extend(plan.map(|plan| (to.clone(), plan)));
+        next.owners.extend(owner.map(|owner| (to, owner)));
+    }
+    for server in before.spec.instance_servers().iter().filter(|server| !servers.contains(server)) {
+        next.containers.remove(&part_name(&record.name, server)?);
+    }
+    // A new single container takes the record's name, which must be free.
+    next.records.remove(kind, &record.name);
+    Ok(next)
+}
+
+fn set_command(record: &Record) -> String {
+    format!("{} servers <servers>", record.spec.kind().command("set", &record.name))
+}
+
+/// A broken link for each of a record's servers that has left the cluster.
+pub(crate) fn departed_server_links(state: &ClusterState, record: &Record) -> Vec<Link> {
+    let gone = record.spec.instance_servers().iter().filter(|server| !state.servers.contains_key(*server));
+    let why = || format!("it has left the cluster; name the remaining ones: {}", set_command(record));
+    gone.map(|server| Link::new(Part::Server, server, "").with_fault(Some(why()))).collect()
+}
+
+/// How to take a container off its server, if it belongs to a web server or load balancer.
+pub(crate) fn removal_hint(state: &ClusterState, container: &Name) -> Option<String> {
+    let (kind, owner) = state.owners.get(container)?;
+    let record = state.records.get(*kind, owner).filter(|record| !record.spec.instance_servers().is_empty())?;
+    Some(format!("to run {owner} on other servers: {}", set_command(record)))
+}

@@ -1,0 +1,138 @@
+//! A load balancer is a container on each of its servers, a job of one instance if it may move, or a port that the kernel forwards.
+
+use super::{
+    backends::{Member, Resolver, is_container_address},
+    haproxy, instances,
+    nginx::{self, Host, Nginx},
+    vip,
+};
+use crate::resource::{
+    Expansion,
+    config_dir::{ConfigDir, Https, https_port_suffix},
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    assignment::{Backend, Route},
+    cluster::state::Forward,
+    resource::{
+        Lb, Record, Site,
+        lb::{Engine, STATISTICS_PORT, Traffic},
+    },
+    spec::{ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
+};
+use std::{num::NonZeroU16, sync::Arc};
+
+/// Refuses what the cluster stands against, and fills in what the floating IP checks.
+pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
+    before.map_or(Ok(()), |before| check_change(name, before, &spec))?;
+    if spec.engine == Engine::L4 {
+        let resolver = Resolver::new(state);
+        let mut new = spec.backends.iter().filter(|backend| before.is_none_or(|before| !before.backends.contains(backend)));
+        if let Some(backend) =
+            new.find(|backend| resolver.members(backend).iter().any(|member| forward_target(state, member).is_none()))
+        {
+            return Err(Error::usage(format!(
+                "{backend} is not a container in the cluster's own network, and l4 leads only to those: use haproxy"
+            )));
+        }
+    }
+    if let Some(mut floating) = spec.vip.take() {
+        // A server holds the address only while its own balancer answers.
+        let plain = spec.publish.iter().find(|port| port.container == spec.port && port.address.is_none());
+        floating.checks = plain.and_then(|port| NonZeroU16::new(port.host)).into_iter().collect();
+        spec.vip = Some(vip::admit(state, name, floating, before.and_then(|before| before.vip.as_ref()))?);
+    }
+    Ok(spec)
+}
+
+/// Refuses a change of engine, and a change between named servers and none, which would replace containers with a job.
+fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
+    let why = if before.engine != spec.engine {
+        "its engine"
+    } else if spec.engine != Engine::L4 && before.servers.is_empty() != spec.servers.is_empty() {
+        "between named servers and none"
+    } else {
+        return Ok(());
+    };
+    Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and make it anew"))
+}
+
+/// What it comes to.
+pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion {
+    let (state, pool) = (resolver.cluster_state(), resolver.pool(&spec.backends));
+    let mut out = spec.vip.as_ref().map(|floating| vip::expand(state, record, floating)).unwrap_or_default();
+    let Some(image) = &spec.image else { return Expansion { forward: Some(forward(state, spec, &pool)), ..out } };
+    let dir = config_dir(spec, Https::for_frontend(state, spec.front()), pool);
+    out.checked = dir.contents();
+    let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
+    let main = ContainerTemplate { health, ..dir.into_container(&record.name, image, &mut out) };
+    let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
+    out.containers.extend(instances::containers(state, record, template.clone()));
+    out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
+    out
+}
+
+fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
+    if spec.engine == Engine::Haproxy {
+        return haproxy::config_dir(spec, https, &pool);
+    }
+    let route = |path: Option<&str>| {
+        nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
+    };
+    let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
+    // The prefix leads to the same backends, so it has the same TLS options.
+    let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
+    let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
+    let routes = [("", route(None))].into_iter().chain(stripped).collect();
+    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes };
+    let nginx = Nginx {
+        port: spec.port,
+        https_port: https_port_suffix(&spec.publish),
+        plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
+        any_name: true,
+        trusted_proxies: &[],
+        mode: Some(spec.mode()).filter(|mode| *mode != "default"),
+        workers: spec.workers,
+        resolvers: &spec.resolvers,
+        log: spec.log,
+        hosts: vec![host],
+    };
+    nginx.config_dir()
+}
+
+fn job(record: &Record, template: PodTemplate) -> JobSpec {
+    JobSpec {
+        name: record.name.clone(),
+        count: 1,
+        template: Arc::new(template),
+        revision: 1,
+        history: Vec::new(),
+        placement: Default::default(),
+        update: Default::default(),
+        follow: None,
+        emptied: Vec::new(),
+        vip: None,
+        offers: Default::default(),
+        created: record.created,
+    }
+}
+
+/// The client's address is kept, so answers have to come back through the cluster: only containers can be targets.
+fn forward_target(state: &ClusterState, member: &Member) -> Option<Backend> {
+    let address = member.address().filter(|address| is_container_address(state, *address.ip()))?;
+    Some(Backend { address, weight: NonZeroU16::new(member.weight.into())? })
+}
+
+fn forward(state: &ClusterState, spec: &Lb, pool: &[Member]) -> Forward {
+    let route = Route {
+        port: spec.port,
+        protocol: if spec.protocol == Traffic::Udp { Protocol::Udp } else { Protocol::Tcp },
+        address: None,
+        vip: None,
+        count: 1,
+        except: Vec::new(),
+        spread: if spec.mode() == "source" { Spread::Source } else { Spread::Turns },
+        targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| forward_target(state, member)).collect(),
+    };
+    Forward { servers: spec.servers.clone(), route }
+}

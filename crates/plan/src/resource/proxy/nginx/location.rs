@@ -1,0 +1,124 @@
+//! The locations of a host in Nginx: one for each path, with its backend or redirect.
+
+use super::{
+    Host, Route, block, fingerprint,
+    headers::{self, Module},
+    permanent_redirect,
+    trusted_proxies::TrustedProxies,
+    upstream::Upstream,
+};
+use api::resource::{frontend::proxy::HttpOptions, webserver::target_path};
+
+/// A change of the path of requests: `prefix` is replaced by `base`. Neither ends with a slash, and either may be empty.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rewrite<'a> {
+    prefix: &'a str,
+    base: &'a str,
+}
+
+impl<'a> Rewrite<'a> {
+    /// The change that a route at this path makes, if any.
+    pub fn for_route(path: &'a str, route: &'a Route) -> Option<Self> {
+        let Route::Pool(pool) = route else { return None };
+        let base = pool.path.as_deref()?.trim_end_matches('/');
+        (path != base).then_some(Self { prefix: path, base })
+    }
+
+    fn variable(self) -> String {
+        format!("$uri_{:016x}", fingerprint(format!("{} {}", self.prefix, self.base).as_bytes()))
+    }
+
+    /// The definition of the new URI. A path after `proxy_pass` would decode `%2F`, so the URI is cut from the request line.
+    ///
+    /// The variable is empty for a path with dot segments, which could leave the base.
+    pub fn map(self) -> String {
+        let (prefix, base) = (escaped(self.prefix), self.base);
+        let dots = r"~*^[^?]*(?:/|%2f|%5c|\x5c)(?:\.|%2e){2}(?:/|%2f|%5c|\x5c|[?;]|$)";
+        let own = if prefix.is_empty() { "~^/(.*)$".to_owned() } else { format!(r"~^/*{prefix}(?:/|(?=\?)|$)(.*)$") };
+        block(&format!("map $request_uri {}", self.variable()), &format!("\"{dots}\" '';\n\"{own}\" {base}/$1;\n"))
+    }
+
+    /// Makes the opposite change in the backend's redirects, unless the app has added the prefix itself.
+    fn redirects(self, trust: &TrustedProxies) -> String {
+        let Self { prefix, base } = self;
+        let own = format!("{}://$host$asked_port", trust.scheme());
+        let mut text = "proxy_redirect // //;\n".to_owned();
+        for (from, to) in [("", ""), ("http://$host$asked_port", own.as_str()), ("https://$host$asked_port", own.as_str())] {
+            if base.is_empty() {
+                text += &format!("proxy_redirect {from}{prefix}/ {to}{prefix}/;\n");
+            }
+            text += &format!("proxy_redirect {from}{base}/ {to}{prefix}/;\n");
+        }
+        text
+    }
+}
+
+fn escaped(path: &str) -> String {
+    path.replace('.', "[.]")
+}
+
+/// The locations of a host. `inherited` is the trust that the request headers of the `http` block were written for.
+pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) -> String {
+    let mut text = String::new();
+    if host.routes.iter().all(|(path, _)| !path.is_empty()) {
+        text += &block("location /", "return 404;\n");
+    }
+    for (path, route) in &host.routes {
+        let options = host.options(path);
+        let answer = match route {
+            Route::Redirect(target) => redirect(host, path, target),
+            Route::Pool(pool) if pool.members.is_empty() => "return 503;\n".to_owned(),
+            Route::Pool(pool) => {
+                let (upstream, rewrite) = (Upstream::new(pool, &options, host.name), Rewrite::for_route(path, route));
+                let prefix = rewrite.map(|rewrite| rewrite.prefix).filter(|prefix| !prefix.is_empty());
+                let is_inherited = upstream.module() == Module::Proxy
+                    && trust == inherited
+                    && options.request_headers.is_empty()
+                    && prefix.is_none();
+                let own = (!is_inherited).then(|| headers::request(upstream.module(), trust, &options.request_headers, prefix));
+                own.unwrap_or_default() + &pass(&upstream, rewrite, trust)
+            }
+        };
+        let body = settings(&options) + &answer;
+        text.extend(matchers(host, path, route).iter().map(|matcher| block(&format!("location {matcher}"), &body)));
+    }
+    text
+}
+
+/// The directives for the options that differ from those of the `http` block.
+fn settings(options: &HttpOptions) -> String {
+    let timeouts = (options.idle_timeout.is_some() || options.connect_timeout.is_some()).then(|| headers::timeouts(options));
+    let response = (!options.response_headers.is_empty()).then(|| headers::response(&options.response_headers));
+    timeouts.into_iter().chain(response).collect()
+}
+
+fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {
+    let Some(rewrite) = rewrite else { return upstream.pass("") };
+    let uri = rewrite.variable();
+    block(&format!("if ({uri} = '')"), "return 400;\n") + &rewrite.redirects(trust) + &upstream.pass(&uri)
+}
+
+/// `/api` is itself and what is below it, but not `/apiary`. A redirect to a path below its own applies to its own path alone.
+fn matchers(host: &Host<'_>, path: &str, route: &Route) -> Vec<String> {
+    let below = format!("{path}/");
+    match route {
+        _ if path.is_empty() => vec![below],
+        Route::Redirect(target) if target_path(target) == below => vec![format!("= {path}")],
+        Route::Redirect(target) if loops(host, path, target) => vec![format!("= {path}"), format!("= {below}")],
+        _ => vec![format!("= {path}"), below],
+    }
+}
+
+fn redirect(host: &Host<'_>, path: &str, target: &str) -> String {
+    let is_origin = !target.starts_with('/') && target.matches('/').count() == 2 && !target.contains(['?', '#']);
+    let guard = (path.is_empty() && loops(host, path, target)).then(|| {
+        block(&format!("if ($request_uri ~ \"^{}(?:[?]|$)\")", escaped(target_path(target)).replace('+', "[+]")), "return 404;\n")
+    });
+    guard.unwrap_or_default() + &permanent_redirect(&format!("{target}{}", if is_origin { "$request_uri" } else { "" }))
+}
+
+/// Whether the redirect at `path` would itself answer for its target.
+fn loops(host: &Host<'_>, path: &str, target: &str) -> bool {
+    let covers = |own: &&str| target_path(target).strip_prefix(*own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    target.starts_with('/') && host.routes.iter().map(|(own, _)| *own).filter(covers).max_by_key(|own| own.len()) == Some(path)
+}

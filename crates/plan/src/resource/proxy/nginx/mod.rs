@@ -1,0 +1,247 @@
+//! The configuration of Nginx, for web servers and load balancers. Every name and path in it was validated: none means anything to Nginx.
+
+mod headers;
+mod location;
+#[cfg(test)]
+mod tests;
+mod trusted_proxies;
+mod upstream;
+
+use super::backends::Member;
+use crate::resource::{
+    config_dir::{ConfigDir, Https, ca_file},
+    fingerprint,
+};
+use api::resource::{
+    Backend, Site,
+    frontend::{backend::Scheme, proxy::HttpOptions},
+};
+use headers::Module;
+use ipnet::IpNet;
+use location::Rewrite;
+use std::{collections::BTreeSet, net::Ipv4Addr};
+use trusted_proxies::TrustedProxies;
+use upstream::Upstream;
+
+/// See `apply` in the script, and `$tick` in `common.conf`.
+const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
+/// Nginx 1.25 prefers the directive `http2` and warns of this parameter, but earlier versions know nothing else.
+const LISTEN_HTTPS: &str = "listen 443 ssl http2";
+
+/// One Nginx.
+#[derive(Default)]
+pub struct Nginx<'a> {
+    /// The port for plain HTTP.
+    pub port: u16,
+    /// That port speaks HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot speak both on one port.
+    pub plain_http2: bool,
+    /// What follows the host in a redirect to HTTPS.
+    pub https_port: String,
+    /// The first host answers for any name.
+    pub any_name: bool,
+    /// The directive that chooses a member. Default: round robin.
+    pub mode: Option<&'a str>,
+    pub workers: Option<u8>,
+    pub resolvers: &'a [Ipv4Addr],
+    pub log: bool,
+    /// The proxies that all hosts trust.
+    pub trusted_proxies: &'a [IpNet],
+    pub hosts: Vec<Host<'a>>,
+}
+
+/// One host name.
+pub struct Host<'a> {
+    pub name: &'a str,
+    pub https: Https<'a>,
+    /// Its limits, users and HTTP options.
+    pub site: Option<&'a Site>,
+    /// By path; the empty one is the whole site.
+    pub routes: Vec<(&'a str, Route)>,
+}
+
+/// What answers for a path.
+pub enum Route {
+    Pool(Pool),
+    Redirect(String),
+}
+
+/// The members that share the requests of a route.
+pub struct Pool {
+    pub members: Vec<Member>,
+    pub scheme: Scheme,
+    /// The path that replaces the route's own. None: requests pass unchanged.
+    pub path: Option<String>,
+}
+
+impl Nginx<'_> {
+    /// All its files.
+    pub fn config_dir(&self) -> ConfigDir {
+        let mut dir = ConfigDir::new(include_str!("control.sh"));
+        let workers = self.workers.map_or("auto".to_owned(), |workers| workers.to_string());
+        dir.add_text("nginx.conf", format!("worker_processes {workers};\n{}\n{}}}\n", include_str!("common.conf"), self.sites()));
+        for host in &self.hosts {
+            host.https.tls.iter().for_each(|tls| dir.add_certificate(&host.file(), tls));
+            host.site
+                .iter()
+                .flat_map(|site| &site.users)
+                .for_each(|users| dir.add_shared_secret(&format!("{}.users", host.file()), users));
+        }
+        let options = self.hosts.iter().filter_map(|host| host.site).flat_map(|site| site.path_http.values().chain([&site.http]));
+        let authorities: BTreeSet<_> = options.filter_map(|options| options.backend_ca.clone()).collect();
+        authorities.into_iter().for_each(|ca| dir.add_text(&ca_file(&ca), ca));
+        dir
+    }
+
+    /// What differs from one Nginx to another.
+    pub fn sites(&self) -> String {
+        let mut text =
+            if self.log { "access_log /dev/stdout combined buffer=64k flush=1s;\n" } else { "access_log off;\n" }.to_owned();
+        text += &match self.resolvers.iter().map(|resolver| format!("{resolver} ")).collect::<String>().as_str() {
+            "" => "include /dev/shm/resolver.conf;\n".to_owned(),
+            resolvers => format!("resolver {resolvers}ipv6=off;\n"),
+        };
+        let rates: BTreeSet<_> = self.hosts.iter().filter_map(|host| host.site?.rate).collect();
+        text.extend(
+            rates
+                .iter()
+                .map(|rate| format!("limit_req_zone $binary_remote_addr$server_name zone=rate{rate}:4m rate={rate}r/s;\n")),
+        );
+        let trust = TrustedProxies::from_lists(&[self.trusted_proxies]);
+        text += &self.shared_directives(&trust);
+        if !self.any_name {
+            text += &format!("\nserver {{\n    listen {} default_server;\n    return 404;\n}}\n", self.port);
+            text += &reject_https(&format!("{LISTEN_HTTPS} default_server"));
+        }
+        text += &self.upstreams();
+        let wildcards: Vec<_> =
+            self.hosts.iter().filter(|host| host.name.starts_with("*.") && host.https.tls.is_some()).collect();
+        text.extend(self.hosts.iter().map(|host| self.servers(host, &trust, &wildcards)));
+        text
+    }
+
+    /// The variables and header directives that hosts share.
+    fn shared_directives(&self, trust: &TrustedProxies) -> String {
+        let trusts: BTreeSet<TrustedProxies> =
+            self.hosts.iter().filter_map(|host| self.own_trust(host)).chain([trust.clone()]).collect();
+        let routes = self.hosts.iter().flat_map(|host| &host.routes);
+        let rewrites: BTreeSet<_> = routes.filter_map(|(path, route)| Rewrite::for_route(path, route)).collect();
+        let mut text: String = trusts.iter().map(|trust| trust.variables(&self.https_port)).collect();
+        text.extend(rewrites.into_iter().map(Rewrite::map));
+        let none = HttpOptions::default();
+        text += &headers::request(Module::Proxy, trust, &none.request_headers, None);
+        text + &headers::response(&none.response_headers) + &headers::timeouts(&none) + &trust.real_ip()
+    }
+
+    /// The proxies that a host trusts, if it adds any to those of the whole Nginx.
+    fn own_trust(&self, host: &Host<'_>) -> Option<TrustedProxies> {
+        let own = &host.site?.http.trusted_proxies;
+        (!own.is_empty()).then(|| TrustedProxies::from_lists(&[self.trusted_proxies, own]))
+    }
+
+    /// Sites with the same members share an upstream, and so its open connections.
+    fn upstreams(&self) -> String {
+        let mut blocks = BTreeSet::new();
+        for host in &self.hosts {
+            for (path, pool) in host.pools().filter(|(_, pool)| !pool.members.is_empty()) {
+                blocks.extend(Upstream::new(pool, &host.options(path), host.name).blocks(self.mode));
+            }
+        }
+        blocks.iter().map(|block| format!("\n{block}")).collect()
+    }
+
+    /// The servers of a host. `wildcards` are the hosts such as `*.example.org` that have a certificate.
+    fn servers(&self, host: &Host<'_>, inherited: &TrustedProxies, wildcards: &[&Host<'_>]) -> String {
+        let own = self.own_trust(host);
+        let trust = own.as_ref().unwrap_or(inherited);
+        let (real_ip, challenge) = (own.as_ref().map(TrustedProxies::real_ip), host.https.thumbprint.map(challenge));
+        let head = format!(
+            "server_name {};\n{}{CLOSE_BEFORE_RELOAD}{}",
+            host.name,
+            real_ip.unwrap_or_default(),
+            challenge.unwrap_or_default()
+        );
+        let server = |listen: &str, body: &str| format!("\n{}", block("server", &format!("{listen}{head}{body}")));
+        let https = |owner: &Host<'_>| {
+            format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
+        };
+        let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
+        let body = limits + &location::all(host, trust, inherited);
+        if host.https.tls.is_some() {
+            let redirect = trust.https_redirect(&self.https_port);
+            if trust.is_empty() {
+                return server(&plain, &(host.response_headers() + &redirect)) + &server(&https(host), &body);
+            }
+            return server(&(plain + &https(host)), &(host.response_headers() + &redirect + &body));
+        }
+        // Without a server of its own on port 443, the host would be answered by the wildcard's app.
+        let wildcard = wildcards
+            .iter()
+            .filter(|wildcard| host.name.ends_with(&wildcard.name[1..]))
+            .max_by_key(|wildcard| wildcard.name.len());
+        match wildcard {
+            Some(wildcard) if host.name.split_once('.').is_some_and(|(_, parent)| parent == &wildcard.name[2..]) => {
+                server(&(plain + &https(wildcard)), &body)
+            }
+            Some(_) => server(&plain, &body) + &reject_https(&format!("{LISTEN_HTTPS};\nserver_name {}", host.name)),
+            None => server(&plain, &body),
+        }
+    }
+}
+
+impl Host<'_> {
+    fn file(&self) -> String {
+        self.name.replace('*', "_")
+    }
+
+    fn options(&self, path: &str) -> HttpOptions {
+        self.site.map(|site| site.options(path)).unwrap_or_default()
+    }
+
+    fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
+        self.routes.iter().filter_map(|(path, route)| if let Route::Pool(pool) = route { Some((*path, pool)) } else { None })
+    }
+
+    /// The response headers for answers that no location gives.
+    fn response_headers(&self) -> String {
+        let rules = self.site.map(|site| &site.http.response_headers).filter(|rules| !rules.is_empty());
+        rules.map(headers::response).unwrap_or_default()
+    }
+
+    fn limits(&self) -> String {
+        let mut text = String::new();
+        if let Some(site) = self.site {
+            text.extend(site.max_body.map(|size| format!("client_max_body_size {};\n", size.0)));
+            text.extend(site.rate.map(|rate| format!("limit_req zone=rate{rate} burst={rate} nodelay;\n")));
+            text.extend(
+                site.users.iter().map(|_| format!("auth_basic {};\nauth_basic_user_file {}.users;\n", self.name, self.file())),
+            );
+        }
+        text
+    }
+}
+
+impl Route {
+    /// The route to the members of a backend.
+    pub fn from_backend(backend: &Backend, members: Vec<Member>) -> Self {
+        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
+    }
+}
+
+/// A block with its lines indented.
+fn block(head: &str, body: &str) -> String {
+    body.lines().fold(format!("{head} {{\n"), |text, line| text + "    " + line + "\n") + "}\n"
+}
+
+/// A server that refuses handshakes. A client that reuses another site's connection gets status 421, and so tries a new one.
+fn reject_https(listen: &str) -> String {
+    format!("\n{}", block("server", &format!("{listen};\nssl_reject_handshake on;\nreturn 421;\n")))
+}
+
+/// Redirects with status 308, which keeps the method and the body. GET and HEAD get 301, which old clients know too.
+fn permanent_redirect(target: &str) -> String {
+    block("if ($redirect_status = 301)", &format!("return 301 \"{target}\";\n")) + &format!("return 308 \"{target}\";\n")
+}
+
+fn challenge(thumbprint: &str) -> String {
+    block("if ($uri ~ ^/\\.well-known/acme-challenge/([-_a-zA-Z0-9]+)$)", &format!("return 200 $1.{thumbprint};\n"))
+}

@@ -1,0 +1,64 @@
+//! Tests of the servers and upstreams that Nginx gets.
+
+use super::*;
+use api::resource::Tls;
+
+/// The servers on port 443 of hosts that have a certificate or not, as `name certificate`.
+fn https_servers(hosts: &[(&str, bool)]) -> Vec<String> {
+    let tls = Tls { certificate: "c".into(), key: Default::default() };
+    let hosts = hosts.iter().map(|&(name, secure)| Host {
+        name,
+        https: Https { tls: secure.then_some(&tls), thumbprint: None },
+        site: None,
+        routes: Vec::new(),
+    });
+    let text = Nginx { port: 80, hosts: hosts.collect(), ..Nginx::default() }.sites();
+    let value = |server: &str, directive: &str| Some(server.split_once(directive)?.1.split_once(';')?.0.to_owned());
+    let summary = |server: &str| {
+        Some(format!("{} {}", value(server, "server_name ")?, value(server, "ssl_certificate ").unwrap_or("refused".to_owned())))
+    };
+    text.split("\nserver {").filter(|server| server.contains(LISTEN_HTTPS)).filter_map(summary).collect()
+}
+
+#[test]
+fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
+    let servers = https_servers(&[
+        ("*.a.example", true),
+        ("shop.a.example", false),
+        ("x.shop.a.example", false),
+        ("*.b.a.example", false),
+        ("*.c.a.example", true),
+        ("x.c.a.example", false),
+        ("a.example", false),
+        ("nota.example", false),
+    ]);
+    let expected = [
+        "*.a.example _.a.example.crt",
+        "shop.a.example _.a.example.crt",
+        "x.shop.a.example refused",
+        "*.b.a.example refused",
+        "*.c.a.example _.c.a.example.crt",
+        "x.c.a.example _.c.a.example.crt",
+    ];
+    assert_eq!(servers, expected);
+}
+
+#[test]
+fn connections_are_shared_only_between_routes_that_verify_alike() {
+    let member = Member { target: "10.0.0.1:443".to_owned(), label: None, weight: 1, vacant: false };
+    let pass = |scheme, options: &HttpOptions| {
+        let pool = Pool { members: vec![member.clone()], scheme, path: None };
+        Upstream::new(&pool, options, "a.example").pass("").rsplit("://").next().map(str::to_owned)
+    };
+    let verified = HttpOptions { backend_ca: Some("one".into()), ..HttpOptions::default() };
+    let names: BTreeSet<_> = [
+        pass(Scheme::Http, &HttpOptions::default()),
+        pass(Scheme::Grpc, &HttpOptions::default()),
+        pass(Scheme::Https, &HttpOptions::default()),
+        pass(Scheme::Https, &verified),
+        pass(Scheme::Https, &HttpOptions { backend_ca: Some("two".into()), ..verified.clone() }),
+        pass(Scheme::Https, &HttpOptions { backend_name: Some("other".to_owned()), ..verified.clone() }),
+    ]
+    .into();
+    assert_eq!(names.len(), 6);
+}

@@ -1,0 +1,86 @@
+//! A web server is a container of Nginx on each of its servers, whose configuration changes while it runs.
+
+use super::{
+    backends::Resolver,
+    instances,
+    nginx::{Host, Nginx, Route},
+    vip,
+};
+use crate::resource::{
+    Expansion,
+    config_dir::{Https, https_port_suffix},
+};
+use api::{
+    ClusterState, Name, Result,
+    resource::{Record, Site, Vip, Webserver, webserver::Destination},
+    spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
+};
+
+/// Stores a single server in the released form, and fills in what the floating IP checks.
+pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_before: Option<&Vip>) -> Result<Webserver> {
+    let servers = spec.all_servers().to_vec();
+    spec.set_servers(&servers);
+    if let Some(mut floating) = spec.vip.take() {
+        // Nginx listens at port 443 only once a site has a certificate, so the check is for port 80.
+        let plain = spec.publish.iter().find(|port| port.container == 80 && port.address.is_none());
+        floating.checks = plain.and_then(|port| std::num::NonZeroU16::new(port.host)).into_iter().collect();
+        spec.vip = Some(vip::admit(state, name, floating, floating_before)?);
+    }
+    Ok(spec)
+}
+
+/// Its containers of Nginx, and those of keepalived if it has a floating IP.
+pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Expansion {
+    let dir = nginx(resolver, spec).config_dir();
+    let floating = spec.vip.as_ref().map(|floating| vip::expand(resolver.cluster_state(), record, floating));
+    let mut out = Expansion { checked: dir.contents(), ..floating.unwrap_or_default() };
+    let main = ContainerTemplate {
+        health: Some(HealthCheck::new(Probe::Tcp(80))),
+        ..dir.into_container(&record.name, &spec.image, &mut out)
+    };
+    let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
+    // The first web servers had their files in another folder. One restart gives them this one.
+    let containers = instances::containers(resolver.cluster_state(), record, template);
+    out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts: 1, ..container }));
+    out
+}
+
+fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> {
+    let route = |(path, to)| match to {
+        Destination::Backend(backend) => (path, Route::from_backend(&backend, resolver.pool(std::slice::from_ref(&backend)))),
+        Destination::Redirect(url) => (path, Route::Redirect(url)),
+    };
+    let host = |(name, site): (&'a String, &'a Site)| Host {
+        name,
+        https: Https::for_frontend(resolver.cluster_state(), site.front(name)),
+        site: Some(site),
+        routes: site.destinations().map(route).collect(),
+    };
+    Nginx {
+        port: 80,
+        https_port: https_port_suffix(&spec.publish),
+        log: !spec.quiet,
+        trusted_proxies: &spec.trusted_proxies,
+        hosts: spec.sites.iter().map(host).collect(),
+        ..Nginx::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_site_is_led_to_where_it_is_served() {
+        let spec = serde_json::json!({"server": "s1", "image": {"name": "nginx"}, "sites": {
+            "blog.example": {"backend": "wordpress.app:80", "tls": {"certificate": "c", "key": {"sealed": "x"}}},
+            "myminio.org": {"backend": "10.0.5.20:9000", "paths": {"/old": "redirect:https://a.example", "/api": "job:api"}, "rate": 5},
+        }});
+        let (state, spec) = (ClusterState::default(), serde_json::from_value(spec).unwrap());
+        let resolver = Resolver::new(&state);
+        insta::assert_snapshot!(nginx(&resolver, &spec).sites());
+        let all =
+            ["web:1", "db.internal:2", "a.b.example:3"].map(|text| resolver.members(&text.parse().unwrap()).remove(0).target);
+        assert_eq!(all, ["web.internal:1", "db.internal:2", "a.b.example:3"]);
+    }
+}

@@ -1,0 +1,107 @@
+//! The filters: may this go there, and if not, why not.
+
+use super::{SchedulingContext, Slot, platform::Requirement};
+use crate::{network::address::is_usable, schedule::fleet::Unschedulable, storage::volume::VolumeAffinity};
+use api::{
+    Name,
+    image::Platform,
+    spec::{PortRange, PublishedPort},
+};
+
+/// Why a server does not take an instance. In the order in which they are looked at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason<'r> {
+    Unschedulable(Unschedulable),
+    /// Not among the servers asked for.
+    NotListed,
+    /// The server's platform does not run this image.
+    Platform(&'r Requirement, &'r Platform),
+    /// Its volumes are on that server.
+    Data(usize),
+    /// It does not reach this volume.
+    Volume(&'r VolumeAffinity<'r>),
+    /// It lacks a label.
+    Label(&'r str, &'r str),
+    /// Its group is on that server.
+    Group(usize),
+    /// This one is there.
+    Avoid(&'r Name),
+    /// So many are there.
+    PerServer(u32),
+    /// Somebody has the port.
+    Port(PortRange),
+    /// The address asked for is not one of its subnet's.
+    AddressOutside,
+    /// The address asked for is somebody's.
+    AddressTaken,
+    /// Its subnet is full.
+    NoAddress,
+    Memory,
+    Cpu,
+}
+
+/// May the request go to this server?
+pub(crate) fn fit<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
+    view.fleet.count_visit();
+    let host = &view.fleet.hosts[server];
+    if let Some(closed) = host.unschedulable {
+        return Err(Reason::Unschedulable(closed));
+    }
+    check_rules(view, server, slot)?;
+    check_network(view, server)?;
+    let room = view.request.resources;
+    match host.has_capacity(room) {
+        true => Ok(()),
+        false if room.memory > host.memory_free() => Err(Reason::Memory),
+        false => Err(Reason::Cpu),
+    }
+}
+
+fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
+    let (fleet, request) = (view.fleet, view.request);
+    if request.allowed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
+        return Err(Reason::NotListed);
+    }
+    let platform = fleet.hosts[server].platform.as_ref();
+    if let Some((unmet, own)) = request.platforms.iter().find(|needed| !needed.is_met_by(platform)).zip(platform) {
+        return Err(Reason::Platform(unmet, own));
+    }
+    if let Some(affinity) = request.affinities.iter().find(|affinity| !affinity.servers.contains(&fleet.hosts[server].spec.name))
+    {
+        return Err(Reason::Volume(affinity));
+    }
+    if let Some(home) = slot.homes.first().filter(|_| !slot.homes.contains(&server)) {
+        return Err(Reason::Data(*home));
+    }
+    let carries = |(key, value): &(&String, &String)| fleet.hosts[server].spec.labels.get(*key) == Some(*value);
+    if let Some((key, value)) = request.rules.require.iter().find(|label| !carries(label)) {
+        return Err(Reason::Label(key, value));
+    }
+    if let Some(anchor) = request.anchor.filter(|anchor| *anchor != server && slot.homes.is_empty()) {
+        return Err(Reason::Group(anchor));
+    }
+    if let Some(enemy) =
+        fleet.anti_affinity.avoided_by(request.name).iter().find(|enemy| fleet.anti_affinity.is_on(enemy, server))
+    {
+        return Err(Reason::Avoid(enemy));
+    }
+    match request.rules.per_server {
+        Some(most) if view.other_slots_on(server, slot) >= most => Err(Reason::PerServer(most)),
+        _ => Ok(()),
+    }
+}
+
+fn check_network<'v>(view: SchedulingContext<'v, '_>, server: usize) -> Result<(), Reason<'v>> {
+    let (fleet, request) = (view.fleet, view.request);
+    let taken = |port: &&PublishedPort| fleet.port_owner(server, port.host_ports()).is_some();
+    if let Some(port) = request.ports.iter().find(taken) {
+        return Err(Reason::Port(port.host_ports()));
+    }
+    let host = &fleet.hosts[server];
+    match request.address {
+        Some(address) if !is_usable(host.spec, address) => Err(Reason::AddressOutside),
+        Some(address) if host.addresses.is_taken(address) => Err(Reason::AddressTaken),
+        None if !request.stops_first && host.addresses.free_count() == 0 => Err(Reason::NoAddress),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,111 @@
+//! The walk for `resource` and `spread`: the largest free share first, in each size class of machines.
+
+use super::{SchedulingContext, Slot, SlotCounts, fit};
+use crate::schedule::fleet::{ByServer, Fleet, Key, share_key};
+use std::{collections::BTreeSet, ops::Bound};
+
+/// Where the walk stands.
+pub(crate) struct ShareSearch {
+    index: usize,
+    /// For each size class, the last server that need not be looked at again.
+    passed: Vec<Option<Key>>,
+    /// For `spread`: the servers that run slots of this job, those with the fewest first. They are left out of the walk.
+    occupied: Option<OccupiedServers>,
+}
+
+/// Servers that run slots of the job, in order.
+#[derive(Default)]
+struct OccupiedServers {
+    order: BTreeSet<(u32, Key)>,
+    by_server: ByServer<(u32, Key)>,
+}
+
+impl OccupiedServers {
+    /// So many slots of the job run on a server.
+    fn update(&mut self, server: usize, count: u32, key: Key) {
+        let place = (count, key);
+        if let Some(old) = self.by_server.insert(server, place) {
+            self.order.remove(&old);
+        }
+        self.order.insert(place);
+    }
+}
+
+impl ShareSearch {
+    pub fn new(fleet: &Fleet<'_>, index: usize, spread: Option<&SlotCounts>) -> Self {
+        let occupied = spread.map(|counts| {
+            let mut occupied = OccupiedServers::default();
+            for (server, count) in counts.0.iter().filter(|(_, count)| **count > 0) {
+                occupied.update(*server, *count, share_key(&fleet.hosts[*server]));
+            }
+            occupied
+        });
+        Self { index, passed: vec![None; fleet.index_at(index).sizes.len()], occupied }
+    }
+
+    /// The best server, or none.
+    pub fn next(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot) -> Option<usize> {
+        let mut best: Option<Key> = None;
+        for (size, class) in view.fleet.index_at(self.index).sizes.iter().enumerate() {
+            let room = view.request.resources;
+            if class.memory >= room.memory && class.cpu >= room.cpu {
+                best = self.scan_size_class(view, slot, size, best).or(best);
+            }
+        }
+        best.map(|key| view.fleet.at_rank(key.rank())).or_else(|| self.among_occupied(view, slot))
+    }
+
+    /// The first of a size class that fits, if it is better than the best so far.
+    fn scan_size_class(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot, size: usize, best: Option<Key>) -> Option<Key> {
+        let class = &view.fleet.index_at(self.index).sizes[size];
+        let from = self.passed[size].map_or(Bound::Unbounded, Bound::Excluded);
+        let mut contiguous = true;
+        for key in class.by_share.range((from, Bound::Unbounded)) {
+            if best.is_some_and(|best| best <= *key) {
+                return None;
+            }
+            let server = view.fleet.at_rank(key.rank());
+            if slot.skips(server) {
+                contiguous = false;
+            } else if !self.is_occupied(server) && fit(view, server, slot).is_ok() {
+                return Some(*key);
+            } else if contiguous {
+                self.passed[size] = Some(*key);
+            }
+        }
+        None
+    }
+
+    fn is_occupied(&self, server: usize) -> bool {
+        self.occupied.as_ref().is_some_and(|occupied| occupied.by_server.contains_key(&server))
+    }
+
+    fn among_occupied(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot) -> Option<usize> {
+        let occupied = self.occupied.as_mut()?;
+        let mut full = Vec::new();
+        let mut found = None;
+        for place in &occupied.order {
+            let server = view.fleet.at_rank(place.1.rank());
+            if slot.skips(server) {
+                continue;
+            }
+            if fit(view, server, slot).is_ok() {
+                found = Some(server);
+                break;
+            }
+            full.push(*place);
+        }
+        // They will not fit again in this search; the slot's own servers are looked at apart.
+        for place in full {
+            occupied.order.remove(&place);
+        }
+        found
+    }
+
+    /// Says that an instance was put there.
+    pub fn record_placement(&mut self, view: SchedulingContext<'_, '_>, server: usize) {
+        if let Some(occupied) = &mut self.occupied {
+            occupied.update(server, view.slot_counts.count_on(server), share_key(&view.fleet.hosts[server]));
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Where the data of a job's slots is, also after the job was deleted and added again.
+
+use super::{
+    location::{ambiguity_error, existing_volumes, servers_with_all_volumes, split_error},
+    paths::{anonymous_paths, has_data, has_volume, host_paths, image_of, sources, unrecorded_volumes},
+};
+use crate::{
+    storage::volume::affinities,
+    workload::template::{effective_revision, template_of},
+};
+use api::{
+    ClusterState, Name, Result, Timestamp,
+    plan::{DeletedJob, Home, JobPlan, Owner},
+    spec::{JobSpec, PodTemplate},
+    volume::anonymous::Slot,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most records of deleted jobs. A job without one still finds its volumes, but its slots may exchange them.
+const RECORDS_MAX: usize = 1_000;
+
+/// Servers by slot.
+type Homes = BTreeMap<u32, Name>;
+
+/// The servers to which the slots of a new job go because their data is there. `base` is the container that the job is made of.
+///
+/// Servers that `--on` leaves out do not count: the user has then asked for other servers.
+pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) -> Result<Vec<Home>> {
+    let (template, count) = (spec.template.as_ref(), spec.count.max(1));
+    if !has_data(state, template) {
+        return Ok(Vec::new());
+    }
+    let recorded = affinities(state, template);
+    let is_allowed =
+        |server: &Name| allows_server(spec, server) && recorded.iter().all(|affinity| affinity.servers.contains(server));
+    let mut homes = previous_homes(state, spec, &is_allowed);
+    for (slot, (volume, mut servers)) in slot_volumes(state, spec) {
+        servers.retain(&is_allowed);
+        match servers.as_slice() {
+            _ if homes.contains_key(&slot) => {}
+            [server] => drop(homes.insert(slot, server.clone())),
+            [_, _, ..] if slot <= count => return Err(ambiguity_error(&servers, volume, "--on")),
+            _ => {}
+        }
+    }
+    if let Some(server) = base.and_then(|base| base_server(state, template, base)).filter(|server| is_allowed(server)) {
+        homes.entry(1).or_insert_with(|| server.clone());
+    }
+    let existing = existing_volumes(state, template);
+    let mut unclaimed = servers_with_all_volumes(state, template);
+    unclaimed.retain(|server| is_allowed(server) && homes.range(..=count).all(|(_, home)| home != server));
+    let free: Vec<u32> = (1..=count).filter(|slot| !homes.contains_key(slot)).take(unclaimed.len()).collect();
+    if let Some(affinity) = existing.first().filter(|_| !free.is_empty() && free.len() < unclaimed.len()) {
+        return Err(ambiguity_error(&unclaimed, affinity.volume, "--on"));
+    }
+    homes.extend(free.into_iter().zip(unclaimed));
+    let is_left_behind = existing.iter().any(|affinity| homes.range(..=count).all(|(_, home)| !affinity.servers.contains(home)));
+    if is_left_behind && spec.placement.servers.is_empty() {
+        return Err(split_error(state, template, "--on"));
+    }
+    Ok(homes.into_iter().map(|(slot, server)| Home { slot, server, since: spec.created }).collect())
+}
+
+fn allows_server(spec: &JobSpec, server: &Name) -> bool {
+    spec.placement.servers.is_empty() || spec.placement.servers.contains(server)
+}
+
+/// The record of the deleted job whose data a new job uses: the one of the same name, or else the newest with one of its volumes.
+fn predecessor<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a DeletedJob> {
+    let (all, volumes) = (sources(state, &spec.template), unrecorded_volumes(state, &spec.template));
+    let shares = |record: &DeletedJob, own: &BTreeSet<&str>| own.iter().any(|source| record.sources.contains(*source));
+    let same_name = state.deleted_jobs.get(&spec.name).filter(|record| shares(record, &all));
+    let other = || state.deleted_jobs.values().filter(|record| shares(record, &volumes)).max_by_key(|record| record.deleted);
+    same_name.or_else(other).map(AsRef::as_ref)
+}
+
+/// The homes of a job's predecessor that still have data for it. A server that has not reported is assumed to have it.
+pub(super) fn previous_homes(state: &ClusterState, spec: &JobSpec, is_allowed: &dyn Fn(&Name) -> bool) -> Homes {
+    let Some(record) = predecessor(state, spec) else { return Homes::new() };
+    let (volumes, anonymous) = (unrecorded_volumes(state, &spec.template), slot_volumes(state, spec));
+    let has_directory = host_paths(&spec.template).iter().any(|path| record.sources.contains(*path));
+    let (mut homes, mut crowd) = (Homes::new(), BTreeMap::<&Name, u32>::new());
+    for Home { slot, server, .. } in record.homes.iter().filter(|home| state.servers.contains_key(&home.server)) {
+        let has_data = has_directory
+            || !state.reports.contains_key(server)
+            || volumes.iter().any(|volume| has_volume(state, server, volume))
+            || anonymous.get(slot).is_some_and(|(_, servers)| servers.contains(server));
+        let there = crowd.entry(server).or_default();
+        if has_data && is_allowed(server) && spec.placement.per_server.is_none_or(|most| *there < most) {
+            *there += 1;
+            homes.insert(*slot, server.clone());
+        }
+    }
+    homes
+}
+
+/// For each slot of a job with anonymous volumes: the name of one of them, and the servers that have reported any.
+pub(super) fn slot_volumes<'a>(state: &'a ClusterState, spec: &JobSpec) -> BTreeMap<u32, (&'a str, Vec<Name>)> {
+    let mut found = BTreeMap::<u32, (&str, Vec<Name>)>::new();
+    if anonymous_paths(state, &spec.template).is_empty() {
+        return found;
+    }
+    for (server, report) in state.reports.iter().filter(|(server, _)| state.servers.contains_key(*server)) {
+        for volume in report.usage.volumes.range(format!("{}.", spec.name)..format!("{}/", spec.name)) {
+            let Some(slot) = Slot::from_volume_name(volume) else { continue };
+            let (_, servers) = found.entry(slot.number).or_insert((volume.as_str(), Vec::new()));
+            if !servers.contains(server) {
+                servers.push(server.clone());
+            }
+        }
+    }
+    found
+}
+
+/// The container that a template's image was committed from.
+pub(crate) fn base_container<'a>(state: &'a ClusterState, template: &PodTemplate) -> Option<&'a Name> {
+    let base = image_of(state, template.containers.first()?).filter(|record| record.is_internal())?.source_container()?;
+    state.containers.get(base).map(|spec| &spec.name)
+}
+
+/// The server of a job's base container, if the two mount the same data.
+fn base_server<'a>(state: &'a ClusterState, template: &PodTemplate, base: &Name) -> Option<&'a Name> {
+    let theirs = &state.containers.get(base)?.template;
+    let is_shared = !unrecorded_volumes(state, theirs).is_disjoint(&unrecorded_volumes(state, template))
+        || !host_paths(theirs).is_disjoint(&host_paths(template));
+    crate::storage::volume::servers_of(state, Owner::Container(base)).first().copied().filter(|_| is_shared)
+}
+
+/// The servers on which a slot of a job may run, because its data is there. Empty: any server.
+pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPlan, slot: u32) -> Vec<Name> {
+    if let Ok(at) = plan.homes.binary_search_by_key(&slot, |home| home.slot) {
+        return vec![plan.homes[at].server.clone()];
+    }
+    let revision = effective_revision(spec, Some(plan));
+    let Some(template) = template_of(spec, revision).filter(|template| has_data(state, template)) else { return Vec::new() };
+    if spec.emptied.iter().any(|emptied| emptied.slot == slot) {
+        return Vec::new();
+    }
+    // An older version did not record an image's volumes in the template. If that image has lost its name, nothing says whether
+    // the instance has data, so it is assumed to have some.
+    let is_unknown =
+        |old: &PodTemplate| old.containers.iter().any(|one| one.image.digest.is_some() && image_of(state, one).is_none());
+    let earlier =
+        plan.placements.iter().take_while(|_| spec.revision > 1).filter(|one| one.slot == slot && one.revision != revision);
+    if let Some(old) = earlier.into_iter().find(|one| template_of(spec, one.revision).is_some_and(|old| is_unknown(old))) {
+        return vec![old.server.clone()];
+    }
+    let is_running = || plan.placements.iter().any(|one| one.slot == slot);
+    let mut servers = match slot_volumes(state, spec).remove(&slot).filter(|_| !is_running()) {
+        Some((_, servers)) => servers,
+        None if spec.count == 1 => servers_with_all_volumes(state, template),
+        None => Vec::new(),
+    };
+    let recorded = affinities(state, template);
+    servers.retain(|server| allows_server(spec, server) && recorded.iter().all(|affinity| affinity.servers.contains(server)));
+    servers
+}
+
+/// What is remembered of a job that is being deleted. None if it has no data.
+pub fn deleted_job_record(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Option<DeletedJob> {
+    let homes = state.job_plans.get(&spec.name).map(|plan| plan.homes.clone()).filter(|homes| !homes.is_empty())?;
+    let sources = sources(state, &spec.template).into_iter().map(str::to_owned).collect();
+    Some(DeletedJob { deleted: now, homes, sources })
+}
+
+/// The oldest records of deleted jobs, which have to go before one for `job` is added.
+pub fn expired_records<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a Name> {
+    let mut others: Vec<_> = state.deleted_jobs.iter().filter(|(name, _)| *name != job).collect();
+    others.sort_by_key(|(_, record)| std::cmp::Reverse(record.deleted));
+    others.into_iter().skip(RECORDS_MAX - 1).map(|(name, _)| name).collect()
+}
+
+/// A slot, such as `db/2`, that would start without its data if this server were removed.
+pub fn slot_with_data_on(state: &ClusterState, server: &Name) -> Option<String> {
+    let mut homes = state.job_plans.iter().flat_map(|(job, plan)| plan.homes.iter().map(move |home| (job, home)));
+    homes.find(|(_, home)| home.server == *server).map(|(job, home)| format!("{job}/{}", home.slot))
+}

@@ -1,0 +1,98 @@
+//! Where named volumes are, and where a lone container may therefore go.
+
+use super::paths::{has_volume, instance_volumes, unrecorded_volumes};
+use crate::storage::volume::{VolumeAffinity, affinities};
+use api::{
+    ClusterState, Error, Name, Result,
+    plan::Owner,
+    spec::{ContainerSpec, Mount, PodTemplate},
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The servers that have a volume on their disks. A volume that no server has yet is where the containers that mount it were placed.
+pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
+    if let Some(record) = state.volumes.get(volume) {
+        return record.holder.iter().collect();
+    }
+    let reported: BTreeSet<&Name> = state.servers.keys().filter(|server| has_volume(state, server, volume)).collect();
+    if !reported.is_empty() {
+        return reported;
+    }
+    let users = state.containers.values().filter(|spec| spec.template.volumes().any(|own| own == volume));
+    let placed = users.flat_map(|spec| crate::storage::volume::servers_of(state, Owner::Container(&spec.name)));
+    placed.filter(|server| state.servers.contains_key(*server)).collect()
+}
+
+/// The volumes of a template that exist without a record, each with the servers that have it.
+pub(super) fn existing_volumes<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
+    let affinity = |volume: &'t str| VolumeAffinity { volume, servers: holders(state, volume).into_iter().cloned().collect() };
+    unrecorded_volumes(state, template).into_iter().map(affinity).filter(|affinity| !affinity.servers.is_empty()).collect()
+}
+
+/// The servers that have every existing volume of a template. Empty if it has no volume without a record, or no server has all.
+pub(crate) fn servers_with_all_volumes(state: &ClusterState, template: &PodTemplate) -> Vec<Name> {
+    let (existing, recorded) = (existing_volumes(state, template), affinities(state, template));
+    let has_all = |server: &&Name| existing.iter().chain(&recorded).all(|affinity| affinity.servers.contains(server));
+    existing.iter().take(1).flat_map(|affinity| &affinity.servers).filter(has_all).cloned().collect()
+}
+
+/// The existing volumes of a template if no server has them all. The planner then places it nowhere.
+pub(crate) fn conflicting_affinities<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
+    if servers_with_all_volumes(state, template).is_empty() { existing_volumes(state, template) } else { Vec::new() }
+}
+
+/// The refusal for volumes that are on different servers. `flag` is the flag that chooses a server.
+pub(super) fn split_error(state: &ClusterState, template: &PodTemplate, flag: &str) -> Error {
+    let all = existing_volumes(state, template).into_iter().chain(affinities(state, template));
+    let places: Vec<String> = all.map(|affinity| affinity.to_string()).collect();
+    Error::not_placed(format!("no server has all of the data: {}", places.join("; ")))
+        .hint(format!("bring it together with roost volume move, or accept an empty volume by choosing a server with {flag}"))
+}
+
+/// The refusal for servers that each have their own data under one name.
+pub(super) fn ambiguity_error(servers: &[Name], volume: &str, flag: &str) -> Error {
+    let names: Vec<&str> = servers.iter().map(Name::as_str).collect();
+    Error::usage(format!("{} each have a volume {volume}", names.join(" and "))).hint(format!("choose with {flag}"))
+}
+
+/// Refuses a new container if Roost would have to guess which data it means, or to give it an empty volume.
+pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
+    let existing = existing_volumes(state, &spec.template);
+    let Some(first) = existing.first().filter(|_| spec.server.is_none() && spec.address.is_none()) else { return Ok(()) };
+    match servers_with_all_volumes(state, &spec.template).as_slice() {
+        [] => Err(split_error(state, &spec.template, "--server")),
+        [_] => Ok(()),
+        several => Err(ambiguity_error(several, first.volume, "--server")),
+    }
+}
+
+/// Settles the anonymous volumes that a new container takes from others. It goes to their server. Those of a job's instance are
+/// volumes, which it mounts. The others are in a writable layer, which cannot be shared, so they remain copies.
+pub fn share_volumes(state: &ClusterState, spec: &mut ContainerSpec) -> Result<()> {
+    for container in &mut Arc::make_mut(&mut spec.template).containers {
+        for copy in std::mem::take(&mut container.copied_volumes) {
+            let from = &copy.from;
+            let (server, theirs) = instance(state, from).ok_or_else(|| Error::not_found(format!("no container {from}")))?;
+            if !copy.path.starts_with('/') || copy.path.contains('\0') {
+                return Err(Error::usage(format!("{:?} of {from} is not an absolute path", copy.path)));
+            }
+            if *spec.server.get_or_insert_with(|| server.clone()) != *server {
+                return Err(Error::usage(format!("{} of {from} is on {server}, so {} has to run there", copy.path, spec.name)));
+            }
+            let mut volumes = theirs.containers.iter().take(1).flat_map(|main| instance_volumes(state, from, server, main));
+            match volumes.find(|mount| mount.target == copy.path) {
+                Some(mount) => container.mounts.push(Mount { read_only: copy.read_only, ..mount }),
+                None => container.copied_volumes.push(copy),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The server and the template of the container or instance with this name.
+fn instance<'a>(state: &'a ClusterState, name: &str) -> Option<(&'a Name, &'a Arc<PodTemplate>)> {
+    crate::workload::workloads(state).find_map(|workload| {
+        let placement = workload.placements().iter().rev().find(|one| workload.owner().instance_name(one) == name)?;
+        Some((&placement.server, workload.template_of(placement)?))
+    })
+}

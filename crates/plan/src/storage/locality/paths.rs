@@ -1,0 +1,71 @@
+//! Which parts of a template hold data.
+
+use api::{
+    ClusterState, Name,
+    image::{ImageRecord, normalise},
+    spec::{ContainerTemplate, Mount, PodTemplate},
+    volume::anonymous::{self, Slot},
+};
+use std::collections::BTreeSet;
+
+/// The record of a container's image. None when its tag has moved on and no other name leads to it.
+pub(super) fn image_of<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> Option<&'a ImageRecord> {
+    let digest = container.image.digest.as_ref()?;
+    let named = normalise(&container.image.name).ok().and_then(|name| state.images.get(&name));
+    named.into_iter().chain(state.images.values()).find(|record| record.digest == *digest).map(AsRef::as_ref)
+}
+
+/// The paths that a container's image declares with `VOLUME`.
+pub(super) fn declared_volumes<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> &'a [String] {
+    image_of(state, container).map_or(&[], |record| record.config.volumes.as_slice())
+}
+
+/// The paths of a template's anonymous volumes.
+pub(super) fn anonymous_paths<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
+    template.containers.iter().flat_map(|container| anonymous::paths(container, declared_volumes(state, container))).collect()
+}
+
+/// The directories and files of the server that a template can write to. Devices and sockets are not data.
+pub(super) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
+    let writable = template.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only);
+    let is_data = |path: &&str| path.starts_with('/') && !anonymous::is_kernel_path(path) && !path.ends_with(".sock");
+    writable.map(|mount| mount.source.as_str()).filter(is_data).collect()
+}
+
+/// The volumes of a template that have no record, so that several servers may each have one of that name.
+pub(super) fn unrecorded_volumes<'a>(state: &ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
+    template.volumes().filter(|volume| !state.volumes.contains_key(*volume)).collect()
+}
+
+/// The names and paths of all data that a template keeps on one server.
+pub(crate) fn sources<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
+    crate::storage::volume::local(state, template).chain(host_paths(template)).chain(anonymous_paths(state, template)).collect()
+}
+
+/// Whether a template keeps data on one server.
+pub(crate) fn has_data(state: &ClusterState, template: &PodTemplate) -> bool {
+    !sources(state, template).is_empty()
+}
+
+/// Writes the anonymous volumes of a job's previous template and of its images into its next template. They then stay mounted when a
+/// new image no longer declares them, and stay known when an image loses its name.
+pub fn carry_volumes(state: &ClusterState, previous: Option<&PodTemplate>, next: &mut PodTemplate) {
+    for container in &mut next.containers {
+        let before = previous.into_iter().flat_map(|template| &template.containers).filter(|one| one.name == container.name);
+        let all = before.chain([&*container]).flat_map(|one| anonymous::paths(one, declared_volumes(state, one)));
+        let missing: BTreeSet<String> = all.map(str::to_owned).filter(|path| !container.volumes.contains(path)).collect();
+        container.volumes.extend(missing);
+    }
+}
+
+/// Whether a server has reported a volume of this name.
+pub(super) fn has_volume(state: &ClusterState, server: &Name, volume: &str) -> bool {
+    state.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume))
+}
+
+/// The mounts of the anonymous volumes that a job's instance, such as `db/2`, has on its server. An instance that an older version
+/// started has none, because its data is still in its writable layer.
+pub fn instance_volumes(state: &ClusterState, instance: &str, server: &Name, container: &ContainerTemplate) -> Vec<Mount> {
+    let mounts = Slot::from_instance_name(instance).map(|slot| slot.mounts(container, declared_volumes(state, container)));
+    mounts.into_iter().flatten().filter(|mount| has_volume(state, server, &mount.source)).collect()
+}

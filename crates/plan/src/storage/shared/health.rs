@@ -1,0 +1,157 @@
+//! The health of shares and pools, for `show`, `why` and metrics.
+
+use super::{find, report, volumes};
+use api::{
+    ClusterState, Name, Result, Target,
+    cluster::server::Liveness,
+    resource::{
+        Record,
+        pool::{self, PoolType, REPLICA_SET_SIZE},
+    },
+    view::Explanation,
+    volume::{
+        shared_health::{PartHealth, StorageHealth, StorageState},
+        shared_storage::{MountState, PartReport, Source},
+    },
+};
+use std::collections::BTreeSet;
+
+/// From here on a source is said to be full. GlusterFS keeps the last percent for itself.
+const FULL_PERCENT: u8 = 98;
+
+/// What is known about a part. The last report of a server that is silent does not count.
+pub fn part_report(state: &ClusterState, name: &Name, server: &Name, port: u16) -> PartReport {
+    let said = report(state, server, name).and_then(|report| report.parts.iter().find(|part| part.port == port));
+    let fault = match (state.liveness(server), said) {
+        (Liveness::Alive, Some(said)) => return said.clone(),
+        (Liveness::Alive, None) => "it is starting",
+        _ if !state.servers.contains_key(server) => "its server has left the cluster",
+        (Liveness::Lost, _) => "its server is down",
+        _ => "its server's agent does not answer",
+    };
+    PartReport { port, fault: Some(fault.to_owned()), ..PartReport::default() }
+}
+
+/// The health of a record that is a share or pool.
+pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
+    let (name, source) = (&record.name, Source::from_spec(&record.spec)?);
+    let mut health = StorageHealth {
+        settled: true,
+        volumes: volumes(state, name).map(|volume| volume.name.clone()).collect(),
+        ..StorageHealth::default()
+    };
+    for (index, place) in source.directories().into_iter().enumerate() {
+        let PartReport { port, fault, pending, damaged, orphaned } = part_report(state, name, place.server, place.port);
+        let fault = fault.or(orphaned.map(|_| "it cannot reach the master".to_owned()));
+        (health.pending, health.damaged) = (health.pending.max(pending), health.damaged.max(damaged));
+        health.settled &= fault.is_none() || state.liveness(place.server) != Liveness::Alive;
+        health.problems.extend(fault.iter().map(|fault| format!("{}:{}: {fault}", place.server, place.path)));
+        health.parts.push(PartHealth {
+            server: place.server.clone(),
+            path: place.path.to_owned(),
+            port,
+            role: role(&source, index).to_owned(),
+            fault,
+        });
+    }
+    add_mounts(state, record, &mut health);
+    health.problems.extend(data_problems(&source, &health));
+    health.fix = suggest_fix(name, &source, &health.parts);
+    health.state = if is_down(&source, &health.parts) {
+        StorageState::Down
+    } else if !health.problems.is_empty() {
+        StorageState::Degraded
+    } else if health.pending > 0 {
+        StorageState::Healing
+    } else {
+        StorageState::Healthy
+    };
+    Some(health)
+}
+
+fn role(source: &Source, index: usize) -> &'static str {
+    match source {
+        Source::Share(share) if share.export.kernel => "kernel nfsd",
+        Source::Share(_) => "nfs-ganesha",
+        Source::Pool(pool) if pool.is_arbiter(index) => "arbiter",
+        Source::Pool(pool) if pool.kind == PoolType::Gluster => "brick",
+        Source::Pool(pool) if pool.master_part() == pool.parts.get(index) => "chunks, master",
+        Source::Pool(_) => "chunks, metalogger",
+    }
+}
+
+fn add_mounts(state: &ClusterState, record: &Record, health: &mut StorageHealth) {
+    for server in state.servers.keys().filter(|server| state.liveness(server) == Liveness::Alive) {
+        let said = report(state, server, &record.name);
+        health.settled &= said.is_some_and(|said| said.changed == record.changed);
+        match said.map(|said| &said.mount) {
+            Some(MountState::Ready(space)) => {
+                health.space = Some(*space);
+                health.mounted.push(server.clone());
+            }
+            Some(MountState::Failed(why)) => {
+                health.settled = false;
+                health.problems.push(format!("the mount on {server}: {why}"));
+            }
+            Some(MountState::Absent) | None => {}
+        }
+    }
+}
+
+fn data_problems(source: &Source, health: &StorageHealth) -> Vec<String> {
+    let full = health
+        .space
+        .filter(|space| space.used_percent >= FULL_PERCENT)
+        .map(|space| format!("it is {}% full", space.used_percent));
+    let Source::Pool(pool) = source else { return full.into_iter().collect() };
+    let what = if pool.kind == PoolType::Gluster { "files in split brain" } else { "chunks without any copy" };
+    let damaged = (health.damaged > 0).then(|| format!("{what}: {}", health.damaged));
+    let few = (pool::count_servers(&pool.parts) < pool.replicas.into())
+        .then(|| format!("it has too few servers for {} replicas", pool.replicas));
+    [full, damaged, few].into_iter().flatten().collect()
+}
+
+fn is_down(source: &Source, parts: &[PartHealth]) -> bool {
+    let down = |parts: &[PartHealth]| parts.iter().filter(|part| part.fault.is_some()).count();
+    match source {
+        Source::Share(_) => down(parts) > 0,
+        Source::Pool(pool) => match pool.master {
+            Some(master) => parts.iter().any(|part| part.port == master.part && part.fault.is_some()),
+            None => parts.chunks(REPLICA_SET_SIZE).any(|set| down(set) > 1),
+        },
+    }
+}
+
+fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<String> {
+    let Source::Pool(pool) = source else { return None };
+    let server = &parts.iter().find(|part| part.fault.is_some())?.server;
+    match is_down(source, parts) {
+        true => pool.master.map(|_| format!("if the master is gone for good: roost pool promote {name}")),
+        false => Some(format!("if the part is gone for good: roost pool replace {name} {server} <server>:<path>")),
+    }
+}
+
+/// Adds the health of its storage to the answer about a container or job. Answers about a share or pool if nothing else has the name.
+pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanation>) -> Result<Explanation> {
+    let about = |name: &Name| {
+        let record = find(cluster, name)?;
+        let StorageHealth { state, problems, fix, .. } = health(cluster, record)?;
+        Some(Explanation {
+            answer: format!("{} {name} is {}", record.spec.kind().as_str(), state.as_str()),
+            facts: problems,
+            fix,
+        })
+    };
+    let name = &target.name;
+    let template =
+        cluster.jobs.get(name).map(|job| &job.template).or_else(|| cluster.containers.get(name).map(|one| &one.template));
+    let Some(template) = template else { return answer.or_else(|error| about(name).ok_or(error)) };
+    let mut why = answer?;
+    let sources: BTreeSet<_> =
+        template.volumes().filter_map(|volume| cluster.volumes.get(volume)?.storage.source.as_ref()).collect();
+    for Explanation { answer, facts, fix } in sources.into_iter().filter_map(about) {
+        why.facts.extend(facts.first().map(|fact| format!("{answer}: {fact}")));
+        why.fix = why.fix.or(fix);
+    }
+    Ok(why)
+}

@@ -1,0 +1,127 @@
+//! Shares and pools: which changes are safe, what servers are told, and how healthy they are.
+
+mod health;
+mod pool;
+mod share;
+
+pub use health::{explain, health};
+pub use pool::promote;
+
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::server::ServerSpec,
+    resource::{Kind, Record, Spec, share::overlap},
+    volume::{
+        Storage, Volume,
+        shared_storage::{AssignedSource, MountState, Source, SourceReport},
+    },
+};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// Every share and pool. They have one set of names.
+pub fn sources(state: &ClusterState) -> impl Iterator<Item = (&Record, Source)> {
+    let records = state.records.of_kind(Kind::Share).chain(state.records.of_kind(Kind::Pool));
+    records.filter_map(|record| Some((record.as_ref(), Source::from_spec(&record.spec)?)))
+}
+
+/// The share or pool of this name.
+pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Record> {
+    [Kind::Share, Kind::Pool].into_iter().find_map(|kind| state.records.get(kind, name)).map(AsRef::as_ref)
+}
+
+/// The volumes in a source.
+pub fn volumes<'a>(state: &'a ClusterState, name: &'a Name) -> impl Iterator<Item = &'a Volume> {
+    state.volumes.values().map(AsRef::as_ref).filter(move |volume: &&Volume| volume.storage.source.as_ref() == Some(name))
+}
+
+/// A share, pool or volume that the cluster could not use without this server, in words.
+pub fn data_on(state: &ClusterState, server: &Name) -> Option<String> {
+    let is_there = |source: &Source| match source {
+        Source::Share(share) => share.server == *server,
+        Source::Pool(pool) => pool.parts.iter().any(|part| part.server == *server),
+    };
+    let source = sources(state).find(|(_, source)| is_there(source));
+    let volume = || state.volumes.values().find(|volume| volume.holder.as_ref() == Some(server));
+    let source = source.map(|(record, _)| format!("{} {}", record.spec.kind().as_str(), record.name));
+    source.or_else(|| volume().map(|volume| format!("volume {}", volume.name)))
+}
+
+/// Clients are admitted by address. A server behind NAT shares its address with strangers.
+fn address(server: &ServerSpec) -> Option<Ipv4Addr> {
+    match server.address {
+        IpAddr::V4(address) if server.mesh.nat.is_none() => Some(address),
+        _ => None,
+    }
+}
+
+fn report<'a>(state: &'a ClusterState, server: &Name, name: &Name) -> Option<&'a SourceReport> {
+    state.reports.get(server)?.shared.get(name)
+}
+
+/// What every server is told.
+pub(crate) fn assigned_sources(state: &ClusterState) -> BTreeMap<Name, AssignedSource> {
+    let one = |(record, source): (&Record, Source)| {
+        let addresses = state.servers.values().filter_map(|server| Some((server.name.clone(), address(server)?))).collect();
+        let volumes = volumes(state, &record.name).map(|volume| volume.name.clone()).collect();
+        (record.name.clone(), AssignedSource { created: record.created, changed: record.changed, source, addresses, volumes })
+    };
+    sources(state).map(one).collect()
+}
+
+/// The servers that mount the source of a volume. Those whose mount answers come first.
+pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<Name> {
+    let found = sources(state)
+        .find(|(record, source)| Some(&record.name) == storage.source.as_ref() && source.driver() == storage.driver);
+    let Some((record, source)) = found else { return Vec::new() };
+    let mount = |server: &Name| report(state, server, &record.name).map(|report| &report.mount);
+    let mounts = |server: &&Name| match &source {
+        Source::Share(share) => share.is_mounted_on(server),
+        Source::Pool(_) => mount(server) != Some(&MountState::Absent),
+    };
+    let mut servers: Vec<_> = state.servers.keys().filter(mounts).cloned().collect();
+    servers.sort_by_key(|server| !matches!(mount(server), Some(MountState::Ready(_))));
+    servers
+}
+
+/// The record with what the manager chooses, unless the change would endanger data.
+pub fn admit(state: &ClusterState, record: Record) -> Result<Record> {
+    let (name, before) = (&record.name, find(state, &record.name));
+    let spec: Spec = match (record.spec.clone(), before.map(|before| &before.spec)) {
+        (Spec::Share(spec), None) => share::add(state, name, spec)?.into(),
+        (Spec::Share(spec), Some(Spec::Share(old))) => share::change(state, name, spec, old)?.into(),
+        (Spec::Pool(spec), None) => pool::add(state, spec)?.into(),
+        (Spec::Pool(spec), Some(Spec::Pool(old))) => pool::change(state, name, spec, old)?.into(),
+        _ => return Err(Error::conflict(format!("there is a share or pool {name} already"))),
+    };
+    Source::from_spec(&spec).iter().try_for_each(|source| check_paths_disjoint(state, name, source))?;
+    Ok(Record { spec, ..record })
+}
+
+fn check_paths_disjoint(state: &ClusterState, name: &Name, source: &Source) -> Result<()> {
+    let others: Vec<_> = sources(state).filter(|(other, _)| other.name != *name).collect();
+    let mut taken: Vec<_> =
+        others.iter().flat_map(|(other, source)| source.directories().into_iter().map(|place| (&other.name, place))).collect();
+    for place in source.directories() {
+        if let Some((owner, other)) =
+            taken.iter().find(|(_, other)| other.server == place.server && overlap(other.path, place.path))
+        {
+            return Err(Error::conflict(format!(
+                "{}:{} overlaps {}, which belongs to {owner}",
+                place.server, place.path, other.path
+            )));
+        }
+        taken.push((name, place));
+    }
+    Ok(())
+}
+
+/// Refuses a server that cannot take part.
+pub fn check_directly_reachable(server: &ServerSpec) -> Result<()> {
+    let refusal = || {
+        Error::usage(format!("server {} is behind NAT or a firewall: shares and pools need a direct IPv4 address", server.name))
+    };
+    address(server).filter(|_| server.accepts_inbound()).map(drop).ok_or_else(refusal)
+}

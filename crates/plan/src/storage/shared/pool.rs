@@ -1,0 +1,174 @@
+//! Changes of pools: new parts, replaced parts, and a new master.
+
+use super::health::part_report;
+use crate::{
+    network::published_ports::{ports_in_use, ports_taken},
+    workload::PortScope,
+};
+use api::{
+    ClusterState, Error, Name, Result,
+    cluster::server::Liveness,
+    resource::{
+        Pool,
+        pool::{Master, PORTS, Part, PoolType, Promotion, REPLICA_SET_SIZE},
+    },
+    spec::{Protocol, PublishedPort},
+};
+
+/// Hands out ports that no pool, container or program of a server has.
+fn free_ports(state: &ClusterState) -> impl FnMut() -> Result<u16> {
+    let taken: Vec<_> = super::sources(state).flat_map(|(_, source)| source.ports()).collect();
+    let mut ports = PORTS.filter(move |port| !taken.contains(port));
+    move || {
+        let asker = Name::parse("pool", "roost-pool")?;
+        let is_free = |port: &u16| {
+            let wanted = [PublishedPort { host: *port, container: *port, count: 1, protocol: Protocol::Tcp, address: None }];
+            ports_in_use(state, &wanted, PortScope::Everywhere).is_empty()
+                && ports_taken(state, &wanted, &asker, PortScope::Everywhere).is_empty()
+        };
+        ports
+            .find(is_free)
+            .ok_or_else(|| Error::conflict(format!("no port from {} to {} is free for the pool", PORTS.start, PORTS.end - 1)))
+    }
+}
+
+pub fn add(state: &ClusterState, mut spec: Pool) -> Result<Pool> {
+    let mut next = free_ports(state);
+    for part in &mut spec.parts {
+        (part.port, part.replacement) = (next()?, false);
+    }
+    spec.master = match (spec.kind, spec.parts.first()) {
+        (PoolType::Moosefs, Some(first)) => {
+            Some(Master { part: first.port, loggers: next()?, chunks: next()?, clients: next()? })
+        }
+        _ => None,
+    };
+    Ok(spec)
+}
+
+/// Parts are appended, or one is replaced.
+pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) -> Result<Pool> {
+    if (spec.kind, spec.replicas) != (before.kind, before.replicas) || spec.parts.len() < before.parts.len() {
+        return Err(Error::usage(format!("pool {name} cannot shrink, or change its type or replicas")));
+    }
+    let fresh: Vec<_> = (0..spec.parts.len()).filter(|index| spec.parts.get(*index) != before.parts.get(*index)).collect();
+    let mut next = free_ports(state);
+    for &index in &fresh {
+        let replacement = index < before.parts.len();
+        if replacement && fresh.len() > 1 {
+            return Err(Error::usage(format!("pool {name} can replace only one part at a time")));
+        } else if replacement {
+            check_replaceable(state, name, before, index)?;
+        }
+        (spec.parts[index].port, spec.parts[index].replacement) = (next()?, replacement);
+    }
+    Ok(Pool { master: before.master, ..spec })
+}
+
+/// Refuses to drop a part that may have the only good copy of something.
+fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usize) -> Result<()> {
+    let (old, seen) = (&pool.parts[index], |part: &Part| part_report(state, name, &part.server, part.port));
+    if pool.master_part() == Some(old) {
+        return Err(Error::conflict(format!("{old} has the master of pool {name}"))
+            .hint(format!("if it is gone: roost pool promote {name}")));
+    }
+    let peers = if pool.kind == PoolType::Gluster {
+        &pool.parts[index - index % REPLICA_SET_SIZE..][..REPLICA_SET_SIZE]
+    } else {
+        &pool.parts[..]
+    };
+    let is_up = seen(old).fault.is_none();
+    let refused = |why: String| {
+        Err(Error::conflict(format!("{old} cannot be replaced while {why}")).hint(format!("see: roost pool show {name}")))
+    };
+    // MooseFS restores copies from whatever is left. GlusterFS needs both other bricks to mark the new one as empty.
+    let needs_all = is_up || pool.kind == PoolType::Gluster;
+    match peers.iter().find(|peer| needs_all && *peer != old && seen(peer).fault.is_some()) {
+        Some(peer) => refused(format!("{peer} is down")),
+        None if is_up && peers.iter().any(|peer| seen(peer).pending > 0) => refused("the pool is healing".to_owned()),
+        None => Ok(()),
+    }
+}
+
+/// The pool with the metalogger that has the newest metadata as its master.
+///
+/// The parts on the old master's server leave the pool. They may have chunks whose ids the new master will hand out again.
+pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promotion) -> Result<Pool> {
+    let Some((master, old)) = pool.master.zip(pool.master_part()) else {
+        return Err(Error::usage(format!("pool {name} has no master: only moosefs pools have one")));
+    };
+    let (server, seen) = (&old.server, |part: &Part| part_report(state, name, &part.server, part.port));
+    if seen(old).fault.is_none() {
+        return Err(Error::conflict(format!("the master of pool {name} is running on {server}")));
+    }
+    if request.stopped.as_ref() != Some(server) {
+        return Err(Error::conflict(format!(
+            "the master on {server} may only be cut off, and what it still writes would be lost"
+        ))
+        .hint(format!("turn the server off, then: roost pool promote {name} --i-have-stopped {server}")));
+    }
+    let parts: Vec<_> = pool.parts.iter().filter(|part| part.server != *server).cloned().collect();
+    for part in &parts {
+        if state.liveness(&part.server) != Liveness::Alive {
+            return Err(Error::conflict(format!("{part} does not answer, and may still follow the old master"))
+                .hint("start its server, or replace that part first"));
+        } else if seen(part).orphaned.is_none() && seen(part).fault.is_none() {
+            return Err(Error::conflict(format!("{part} still reaches the master on {server}"))
+                .hint("if the master has just stopped, try again in ten seconds"));
+        }
+    }
+    let newest = parts.iter().rev().filter(|part| seen(part).orphaned > Some(0)).max_by_key(|part| seen(part).orphaned);
+    let part = newest.ok_or_else(|| Error::conflict(format!("no metalogger of pool {name} has a copy of the metadata")))?.port;
+    Ok(Pool { parts, master: Some(Master { part, ..master }), ..*pool })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+    use std::sync::Arc;
+
+    fn name(text: &str) -> Name {
+        text.parse().unwrap()
+    }
+
+    /// A pool on s0, s1 and s2, and what each reports about its part. Null: the server is lost.
+    fn cluster_with_pool(kind: PoolType, reports: [Value; 3]) -> (ClusterState, Pool) {
+        let (mut state, parts) = (ClusterState::default(), (0..3).map(|n| format!("s{n}:/srv/p").parse().unwrap()).collect());
+        let pool = add(&state, Pool { kind, replicas: 2, parts, master: None }).unwrap();
+        for (part, mut said) in pool.parts.iter().zip(reports) {
+            state.liveness.insert(part.server.clone(), if said.is_null() { Liveness::Lost } else { Liveness::Alive });
+            said["port"] = part.port.into();
+            let report = json!({"server": part.server, "generation": 1, "instances": {}, "shared": {"p": {"parts": [said]}}});
+            state.record_report(Arc::new(serde_json::from_value(report).unwrap()));
+        }
+        (state, pool)
+    }
+
+    #[test]
+    fn the_newest_metalogger_is_promoted_once_all_have_lost_the_master() {
+        let promoted = |reports| {
+            let (state, pool) = cluster_with_pool(PoolType::Moosefs, reports);
+            let next = promote(&state, &name("p"), &pool, &Promotion { stopped: Some(name("s0")) }).ok()?;
+            Some((next.master_part()?.server.clone(), next.parts.len()))
+        };
+        let at = |version: u64| json!({"orphaned": version});
+        assert_eq!(promoted([Value::Null, at(7), at(9)]), Some((name("s2"), 2)));
+        assert_eq!(promoted([json!({}), at(7), at(9)]), None);
+        assert_eq!(promoted([Value::Null, at(7), json!({})]), None);
+        assert_eq!(promoted([Value::Null, at(7), Value::Null]), None);
+        assert_eq!(promoted([Value::Null, at(0), at(0)]), None);
+    }
+
+    #[test]
+    fn a_brick_that_may_have_the_only_copy_is_not_replaced() {
+        let spared = |reports| {
+            let (state, pool) = cluster_with_pool(PoolType::Gluster, reports);
+            [0, 1, 2].map(|index| check_replaceable(&state, &name("p"), &pool, index).is_ok())
+        };
+        assert_eq!(spared([json!({}), json!({}), json!({})]), [true; 3]);
+        assert_eq!(spared([json!({"pending": 3}), json!({}), json!({})]), [false; 3]);
+        assert_eq!(spared([json!({"pending": 3}), Value::Null, json!({})]), [false, true, false]);
+        assert_eq!(spared([json!({}), Value::Null, Value::Null]), [false; 3]);
+    }
+}

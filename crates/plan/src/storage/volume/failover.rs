@@ -1,0 +1,80 @@
+//! Where copies are kept, and which of them takes over.
+
+use api::{ClusterState, Error, Name, Result, Span, cluster::server::Liveness, volume::Volume};
+use std::cmp::Reverse;
+
+/// The servers that could get a copy of a volume, best first.
+///
+/// A copy on a server that cannot run the volume's users cannot take over, so such servers come last.
+/// Volumes of one pod can only fail over to a server that has them all. A former holder has most of the data already. The holder needs
+/// either the manager or its copies to go on, so they should not fail together.
+pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
+    let group = super::group(state, &volume.name);
+    let has_sibling =
+        |server| group.iter().filter_map(|name| state.volumes.get(name)).any(|other| other.copies.contains_key(server));
+    let runs_users = |server: &Name| {
+        let mut users = super::mounting(state, &volume.name);
+        users.all(|(_, template)| crate::check_platform(state, template, std::slice::from_ref(server)).is_ok())
+    };
+    let ranked = state.servers.iter().filter_map(|(name, spec)| {
+        let (usage, is_former) = (&state.reports.get(name)?.usage, volume.former.contains_key(name));
+        let is_taken = volume.holder.as_ref() == Some(name) || volume.copies.contains_key(name);
+        let is_open =
+            state.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
+        (is_open && !is_taken)
+            .then(|| (Reverse((runs_users(name), has_sibling(name), !spec.manager, is_former, usage.disk_free)), name))
+    });
+    std::collections::BTreeSet::from_iter(ranked).into_iter().map(|(_, name)| name).collect()
+}
+
+/// A server that has a complete copy of each volume of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub server: Name,
+    /// The writes of at most this time are missing in its copies.
+    pub loss: Span,
+    /// Each copy is within the loss that is declared for it.
+    pub is_fresh: bool,
+    /// The containers find room there.
+    pub fits: bool,
+}
+
+/// The copy that takes over. One that is too old needs a person who accepts its loss.
+pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepted: Span) -> Result<&'a Candidate> {
+    let name = &volume.name;
+    let allowed = candidates.iter().filter(|one| one.is_fresh || one.loss <= accepted);
+    allowed.min_by_key(|one| (!one.fits, one.loss)).ok_or_else(|| {
+        let Some(Candidate { server, loss, .. }) = candidates.iter().min_by_key(|one| one.loss) else {
+            return Error::conflict(format!("volume {name} cannot fail over: no server that answers has a complete copy"));
+        };
+        // One second more, because the loss is measured again when the command is typed.
+        let (seconds, declared) = (loss.0.div_ceil(1000) + 1, volume.replication.map_or(0, |replication| replication.rpo.0 / 1000));
+        Error::conflict(format!("volume {name} does not fail over: its newest copy, on {server}, lacks up to {seconds}s of writes, and {declared}s are declared"))
+            .hint(format!("to accept that loss: roost volume failover {name} --accept-loss {seconds}s"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn capacity_counts_only_among_copies_within_the_accepted_loss() {
+        let copy = |server, seconds, fits| Candidate {
+            server: Name::parse("server", server).unwrap(),
+            loss: Span::seconds(seconds),
+            is_fresh: seconds <= 60,
+            fits,
+        };
+        let chosen = |all: &[Candidate], accepted| {
+            choose_failover(&Volume::default(), all, Span::seconds(accepted)).map(|one| one.server.to_string())
+        };
+        assert_eq!(chosen(&[copy("a", 40, true), copy("b", 30, true), copy("c", 20, false)], 0).unwrap(), "b");
+        assert_eq!(chosen(&[copy("a", 61, true), copy("b", 30, false)], 0).unwrap(), "b");
+        assert!(
+            chosen(&[copy("a", 300, true), copy("b", 250, true)], 249).unwrap_err().hint.unwrap().ends_with("--accept-loss 251s")
+        );
+        assert_eq!(chosen(&[copy("a", 300, true), copy("b", 250, true)], 251).unwrap(), "b");
+        assert!(chosen(&[], 999).is_err());
+    }
+}

@@ -1,0 +1,206 @@
+//! Decisions about volumes. They follow from capabilities, never from the name of a driver.
+
+mod access;
+mod failover;
+mod stray_data;
+
+pub use access::accessible_from;
+pub use failover::{Candidate, choose_failover, copy_servers};
+pub use stray_data::{adopted, pin_saved, servers_with_stray_data};
+
+use crate::workload::{template::template_of, workloads};
+use api::{
+    ClusterState, Name,
+    plan::{Owner, Placement},
+    report::Phase,
+    spec::{PodTemplate, Power},
+    volume::{AssignedVolume, Departure, Role, Volume, anonymous::Slot},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// Volumes that have to be on one server, because some pod mounts two of them.
+pub type Group = BTreeSet<String>;
+
+/// Whether several servers reach the same data under this name.
+pub fn is_shared(state: &ClusterState, name: &str) -> bool {
+    state.volumes.get(name).is_some_and(|volume| volume.capabilities().shared)
+}
+
+/// The volumes of a template that are on the disks of one server.
+pub fn local<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> impl Iterator<Item = &'a str> {
+    template.volumes().filter(|name| !is_shared(state, name))
+}
+
+/// Every template that runs, may run again, or is about to. A job that is being upgraded or was rolled back has several.
+fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, &PodTemplate)> {
+    let lone = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
+    lone.chain(state.jobs.iter().flat_map(|(name, spec)| {
+        let plan = state.job_plans.get(name).map(AsRef::as_ref);
+        let placed = plan.into_iter().flat_map(|plan| &plan.placements).map(|one| one.revision);
+        let revisions: BTreeSet<u32> = placed.chain([spec.revision, crate::effective_revision(spec, plan)]).collect();
+        revisions.into_iter().filter_map(move |revision| Some((Owner::Job(name), template_of(spec, revision)?.as_ref())))
+    }))
+}
+
+/// The templates that mount a volume of this name, on any server. A job also counts for the anonymous volumes of all its slots.
+pub fn mounting<'a>(state: &'a ClusterState, name: &'a str) -> impl Iterator<Item = (Owner<'a>, &'a PodTemplate)> {
+    let job = Slot::from_volume_name(name).map(|slot| slot.job);
+    templates(state).filter(move |(owner, template)| {
+        template.volumes().any(|own| own == name) || matches!(owner, Owner::Job(own) if Some(own.as_str()) == job)
+    })
+}
+
+/// The containers and jobs that mount any of these volumes.
+pub fn users<'a>(state: &'a ClusterState, group: &'a Group) -> BTreeSet<Owner<'a>> {
+    group.iter().flat_map(|name| mounting(state, name)).map(|(owner, _)| owner).collect()
+}
+
+/// The servers on which a container or job has instances or data. Empty while it waits for its first place.
+pub fn servers_of<'a>(state: &'a ClusterState, owner: Owner<'_>) -> BTreeSet<&'a Name> {
+    match owner {
+        Owner::Container(name) => {
+            state.container_plans.get(name).into_iter().flat_map(|plan| &plan.placement).map(|one| &one.server).collect()
+        }
+        Owner::Job(name) => {
+            let plan = state.job_plans.get(name).into_iter();
+            plan.flat_map(|plan| plan.placements.iter().map(|one| &one.server).chain(plan.homes.iter().map(|home| &home.server)))
+                .collect()
+        }
+    }
+}
+
+/// A volume and all that must be on the same server.
+pub fn group(state: &ClusterState, name: &str) -> Group {
+    let (mut group, mut open) = (Group::new(), vec![name]);
+    while let Some(name) = open.pop() {
+        if group.insert(name.to_owned()) {
+            open.extend(mounting(state, name).flat_map(|(_, template)| local(state, template)));
+        }
+    }
+    group
+}
+
+/// The server of the first instance that mounts a volume.
+pub fn first_server<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Name> {
+    let all = workloads(state).flat_map(|workload| workload.placements().iter().map(move |one| (workload.template_of(one), one)));
+    let mounting = all.filter(|(template, _)| template.is_some_and(|template| template.volumes().any(|own| own == name)));
+    mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)
+}
+
+/// The cluster after a group has got a new holder. Instances elsewhere are out of the plan, and the planner places them again.
+pub fn relocated(state: &ClusterState, group: &Group, to: &Name, why: Departure) -> ClusterState {
+    let mut next = state.clone();
+    let had_data = group.iter().any(|name| state.volumes.get(name).is_some_and(|volume| volume.holder.is_some()));
+    for name in group {
+        next.volumes.get_mut(name).into_iter().for_each(|volume| hand_over(Arc::make_mut(volume), to, why));
+    }
+    for owner in users(state, group) {
+        match owner {
+            Owner::Job(name) => next.job_plans.get_mut(name).map(Arc::make_mut).into_iter().for_each(|plan| {
+                plan.placements.retain(|one| one.server == *to);
+                plan.homes.iter_mut().filter(|_| had_data).for_each(|home| home.server = to.clone());
+                plan.failures.clear();
+            }),
+            Owner::Container(name) => {
+                let plan = next.container_plans.get_mut(name).map(Arc::make_mut);
+                let former = plan.and_then(|plan| plan.placement.take_if(|one| one.server != *to));
+                if had_data {
+                    repin_container(&mut next, name, to, former.as_ref());
+                }
+            }
+        }
+    }
+    next
+}
+
+fn hand_over(volume: &mut Volume, to: &Name, why: Departure) {
+    end_move(volume);
+    volume.former.extend(volume.holder.replace(to.clone()).map(|from| (from, why)));
+    volume.former.remove(to);
+    volume.copies.remove(to);
+    (volume.epoch, volume.failed_over) = (volume.epoch + 1, why == Departure::Lost);
+}
+
+/// Ends a move, and has its target remove what has arrived.
+pub fn end_move(volume: &mut Volume) {
+    if let Some(moving) = volume.moving.take() {
+        volume.former.entry(moving.to).or_insert(Departure::Dropped);
+    }
+}
+
+/// A container that had ended is not run again. An app remembers where the volumes of its parts are.
+fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placement: Option<&Placement>) {
+    let has_ended = old_placement
+        .and_then(|one| next.report_of(one))
+        .is_some_and(|report| matches!(report.phase, Phase::Exited | Phase::Failed));
+    if let Some(spec) = next.containers.get_mut(name).map(Arc::make_mut) {
+        (spec.server, spec.address, spec.power) = (Some(to.clone()), None, if has_ended { Power::Off } else { spec.power });
+        Arc::make_mut(&mut spec.template).containers.iter_mut().for_each(|container| container.foreground = None);
+    }
+    let app = next.apps.values().find(|app| app.parts.iter().any(|part| part.container == *name)).map(|app| app.name.clone());
+    if let Some(app) = app.and_then(|app| next.apps.get_mut(&app)).map(Arc::make_mut) {
+        app.parts.iter_mut().filter(|part| part.container == *name).for_each(|part| part.server = Some(to.clone()));
+    }
+}
+
+/// What a server is told about volumes.
+pub(crate) fn assigned_volumes<'a>(
+    state: &ClusterState,
+    server: &Name,
+    templates: impl Iterator<Item = &'a Arc<PodTemplate>>,
+) -> BTreeMap<String, AssignedVolume> {
+    let mounted: BTreeSet<&str> = templates.flat_map(|template| template.volumes()).collect();
+    let assign = |volume: &Arc<Volume>| {
+        let visitor = if volume.capabilities().shared { Role::Shared } else { Role::Pending };
+        let role = role(volume, server).or(mounted.contains(volume.name.as_str()).then_some(visitor))?;
+        let told = AssignedVolume {
+            storage: volume.storage.clone(),
+            role: if volume.deleting { Role::Pending } else { role },
+            epoch: volume.epoch,
+            failed_over: volume.failed_over,
+            moved_away: volume.former.get(server) == Some(&Departure::Moved),
+            moving: volume.moving.is_some(),
+            pause: volume.moving.as_ref().and_then(|moving| moving.pause),
+            lease: volume.replication.map(|replication| replication.lease),
+            copies: volume.copies.keys().cloned().collect(),
+            schedule: volume.schedule.filter(|_| role == Role::Holder && !volume.deleting),
+        };
+        Some((volume.name.clone(), told))
+    };
+    state.volumes.values().filter_map(assign).collect()
+}
+
+fn role(volume: &Volume, server: &Name) -> Option<Role> {
+    let roles = [
+        (volume.holder.as_ref() == Some(server), Role::Holder),
+        (volume.moving.as_ref().is_some_and(|moving| moving.to == *server), Role::Target),
+        (volume.copies.contains_key(server), Role::Copy),
+        (volume.former.contains_key(server), Role::Former),
+    ];
+    roles.into_iter().find_map(|(has, role)| has.then_some(role))
+}
+
+/// A volume with a record, and the only servers that can mount it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct VolumeAffinity<'a> {
+    pub volume: &'a str,
+    pub servers: Vec<Name>,
+}
+
+/// What ties a template to servers.
+pub(crate) fn affinities<'a>(state: &ClusterState, template: &'a PodTemplate) -> Vec<VolumeAffinity<'a>> {
+    template
+        .volumes()
+        .filter_map(|volume| Some(VolumeAffinity { volume, servers: accessible_from(state, state.volumes.get(volume)?)? }))
+        .collect()
+}
+
+impl std::fmt::Display for VolumeAffinity<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let servers: Vec<&str> = self.servers.iter().map(Name::as_str).collect();
+        write!(f, "volume {} is on {}", self.volume, if servers.is_empty() { "no server".to_owned() } else { servers.join(", ") })
+    }
+}

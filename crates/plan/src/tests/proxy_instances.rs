@@ -1,0 +1,104 @@
+//! Web servers and load balancers on several servers.
+
+use super::simulation::{World, name, world};
+use api::resource::{Record, Spec};
+use serde_json::json;
+use std::sync::Arc;
+
+/// Stores a record as the manager does, and lets the cluster come to rest.
+pub fn put(world: &mut World, kind: &str, which: &str, spec: serde_json::Value) -> api::Result<()> {
+    let spec: Spec = serde_json::from_value(json!({"kind": kind, "spec": spec})).unwrap();
+    let before = world.state.records.get(spec.kind(), &name(which)).cloned();
+    let created = before.as_ref().map_or(world.now, |before| before.created);
+    let record = Record { name: name(which), generation: 1, created, changed: world.now, spec, history: Vec::new() };
+    let record = crate::admit_record(&world.state, record, before.as_deref())?;
+    world.state.container_plans = crate::with_renames(&world.state, &record)?.container_plans;
+    world.state.records.insert(Arc::new(record));
+    run(world, "");
+    Ok(())
+}
+
+/// Runs commands, and expands the records until the cluster is at rest.
+pub fn run(world: &mut World, commands: &str) {
+    world.run(commands);
+    for _ in 0..2 {
+        crate::expand(&mut world.state);
+        world.converge();
+    }
+    crate::expand(&mut world.state);
+}
+
+const SERVERS: &str = "server s1 8G 4\nserver s2 8G 4\nserver s3 8G 4";
+
+fn spec(kind: &str, servers: &[&str]) -> serde_json::Value {
+    match kind {
+        "lb" => json!({"servers": servers, "port": 80, "image": {"name": "haproxy"}}),
+        _ => json!({"server": servers[0], "servers": servers, "image": {"name": "nginx"}}),
+    }
+}
+
+fn containers(world: &World) -> Vec<&str> {
+    world.state.containers.keys().map(api::Name::as_str).collect()
+}
+
+#[test]
+fn a_container_that_stays_keeps_its_instance_when_servers_change() {
+    for kind in ["webserver", "lb"] {
+        let world = &mut world(SERVERS);
+        let id = |world: &World, container: &str| world.state.container_plans[container].placement.as_ref().unwrap().id;
+        put(world, kind, "w", spec(kind, &["s1"])).unwrap();
+        let first = id(world, "w");
+        put(world, kind, "w", spec(kind, &["s2", "s1"])).unwrap();
+        assert_eq!((containers(world), id(world, "w-s1")), (vec!["w-s1", "w-s2"], first));
+        assert_eq!(crate::name_table(&world.state).names["w"].len(), 2);
+        let second = id(world, "w-s2");
+        put(world, kind, "w", spec(kind, &["s2"])).unwrap();
+        assert_eq!((containers(world), id(world, "w")), (vec!["w"], second));
+        put(world, kind, "w", spec(kind, &["s3"])).unwrap();
+        assert_eq!(world.state.placements().map(|(_, at)| at.server.as_str()).collect::<Vec<_>>(), ["s3"]);
+    }
+}
+
+#[test]
+fn unknown_servers_and_taken_names_are_refused() {
+    let world = &mut world(&format!("{SERVERS}\ncontainer w-s1"));
+    put(world, "webserver", "w", spec("webserver", &["s1"])).unwrap();
+    for (servers, says) in [(["s1", "s9"], "no server s9"), (["s1", "s2"], "w would be renamed to w-s1, and that name is taken")]
+    {
+        assert_eq!(put(world, "webserver", "w", spec("webserver", &servers)).unwrap_err().message, says);
+    }
+}
+
+#[test]
+fn a_server_that_is_lost_or_deleted_blocks_no_change() {
+    let world = &mut world(&format!("{SERVERS}\ncontainer app server=s3 host=a.example"));
+    let mut pair = spec("webserver", &["s1", "s2"]);
+    pair["sites"] = json!({"a.example": {"backend": "app:80"}});
+    put(world, "webserver", "w", pair.clone()).unwrap();
+    let addresses = |world: &World| format!("{:?}", crate::name_table(&world.state).hosts["a.example"]);
+    assert_eq!(addresses(world), "[192.168.1.1, 192.168.1.2]");
+    run(world, "lose s2");
+    assert_eq!(addresses(world), "[192.168.1.1]");
+    assert!(world.why("w-s2").contains("roost webserver set w servers"));
+    run(world, "delserver s2");
+    put(world, "webserver", "w", pair).unwrap();
+    assert_eq!(containers(world), ["app", "w-s1"]);
+}
+
+#[test]
+fn the_floating_ip_follows_nginx_and_leaves_a_drained_server() {
+    let world = &mut world(SERVERS);
+    let mut pair = spec("webserver", &["s1", "s2"]);
+    pair["publish"] = json!([{"host": 8080, "container": 80}]);
+    pair["vip"] = json!({"servers": ["s1", "s2"], "address": "192.168.1.100", "password": {}, "image": {"name": "k"}});
+    put(world, "webserver", "w", pair).unwrap();
+    let text = |world: &World| match &world.state.rendered["folder/w-vrrp-s1/keepalived.conf"].text {
+        api::assignment::ProjectedText::Plain(text) | api::assignment::ProjectedText::Sealed(text) => text.to_string(),
+    };
+    let own = crate::name_table(&world.state).names["w-s1"][0];
+    for part in ["accepts 8080", &format!("answers {own} 8404"), "priority 250"] {
+        assert!(text(world).contains(part), "{part}: {}", text(world));
+    }
+    run(world, "drain s1");
+    assert!(text(world).contains("priority 240"));
+}

@@ -1,0 +1,588 @@
+//! A world to plan for: servers whose agents do as they are told, and commands to change it, a line each.
+//!
+//! ```text
+//! server s1 16G 4 disk=ssd        job web 6 memory=1G strategy=spread per=2 group=g require=disk:ssd avoid=db on=s1,s2
+//! container c1 server=s1 port=80  scale web 8     upgrade web memory=2G     deljob web      rm c1
+//! lose s2   away s2   back s2     drain s1        undrain s1     delserver s2
+//! fail web/2   sick web/2   busy web/2   well web/2            bad web 3 fails|sick      tick 5s         settle
+//! ```
+
+use crate::{Proposal, apply, assignment, check, name_table, propose};
+use api::{
+    Bytes, ClusterState, Cpu, InstanceId, Name, Span, Timestamp,
+    cluster::server::{Liveness, ServerFacts, ServerSpec},
+    plan::{JobPlan, Placement, RolloutState, Wanted},
+    report::{Health, InstanceReport, Phase, Report, ServerUsage},
+    resource::{Kind, Record},
+    spec::*,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    fmt::Write as _,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+
+/// Looks after which a world that has not come to rest never will.
+const MAX_PASSES: usize = 3_000;
+
+#[derive(Clone)]
+pub struct World {
+    pub state: ClusterState,
+    pub now: Timestamp,
+    pub notes: Vec<String>,
+    /// What really is on each server.
+    machines: BTreeMap<Name, BTreeMap<InstanceId, InstanceReport>>,
+    /// What volumes are on each server.
+    volumes: BTreeMap<Name, BTreeSet<String>>,
+    /// Servers whose agent answers.
+    up: BTreeSet<Name>,
+    /// How new instances of a job's revision turn out.
+    bad: HashMap<(Name, u32), Phase>,
+    /// Instances whose fate a command has set.
+    forced_states: BTreeMap<InstanceId, (Phase, Health)>,
+}
+
+pub fn name(text: &str) -> Name {
+    Name::parse("test", text).unwrap()
+}
+
+pub fn world(commands: &str) -> World {
+    let mut world = World {
+        state: ClusterState { next_instance: 1, ..ClusterState::default() },
+        now: Timestamp(1_000_000),
+        notes: Vec::new(),
+        machines: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        up: BTreeSet::new(),
+        bad: HashMap::new(),
+        forced_states: BTreeMap::new(),
+    };
+    world.state.cluster = Some(Arc::new(ClusterSpec {
+        name: name("home"),
+        domain: "internal".to_owned(),
+        range: "10.0.0.0/16".parse().unwrap(),
+        ipv6: None,
+        server_prefix: 24,
+        vni: 7,
+        network: Default::default(),
+        created: world.now,
+        key_age: None,
+        bgp: None,
+    }));
+    world.run(commands);
+    world
+}
+
+fn mount(volume: &str) -> Mount {
+    Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, ..Default::default() }
+}
+
+/// `blue`, `blue:10.9.0.5`.
+fn attachment(text: &str) -> Attachment {
+    let (network, address) = text.split_once(':').map_or((text, None), |(network, address)| (network, Some(address)));
+    Attachment { network: name(network), address: address.map(|address| address.parse().unwrap()), aliases: Vec::new() }
+}
+
+/// `memory=1G cpu=0.5 port=80,81` and the like.
+pub struct Options<'a>(Vec<(&'a str, &'a str)>);
+
+impl<'a> Options<'a> {
+    pub fn parse(words: &[&'a str]) -> Self {
+        Self(words.iter().filter_map(|word| word.split_once('=')).collect())
+    }
+    fn get(&self, key: &str) -> Option<&'a str> {
+        self.0.iter().find(|(own, _)| *own == key).map(|(_, value)| *value)
+    }
+    fn list(&self, key: &str) -> Vec<&'a str> {
+        self.get(key).into_iter().flat_map(|list| list.split(',')).collect()
+    }
+    fn number(&self, key: &str) -> Option<u32> {
+        self.get(key).map(|value| value.parse().unwrap())
+    }
+
+    pub fn template(&self) -> PodTemplate {
+        let image = ImageRef { name: self.get("image").unwrap_or("nginx").to_owned(), digest: None };
+        let container = ContainerTemplate {
+            restart: if self.get("restart") == Some("on-failure") { Restart::OnFailure } else { Restart::No },
+            mounts: self.list("volume").into_iter().map(mount).collect(),
+            limits: Limits {
+                memory: self.get("memory").map(|text| text.parse().unwrap()),
+                cpu: self.get("cpu").map(|text| text.parse().unwrap()),
+                ..Limits::default()
+            },
+            ..ContainerTemplate::new(name("main"), image)
+        };
+        let port = |ports: &str| {
+            let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+            let (host, last): (u16, u16) = (first.parse().unwrap(), last.parse().unwrap());
+            PublishedPort { host, container: 80, count: last - host + 1, protocol: Protocol::Tcp, address: None }
+        };
+        let network = match self.get("network") {
+            Some("none") => NetworkMode::None,
+            Some("host") => NetworkMode::Host,
+            Some("attached") => NetworkMode::Attached,
+            _ => NetworkMode::Cluster,
+        };
+        let naming = DnsOptions { aliases: self.list("alias").into_iter().map(name).collect(), ..DnsOptions::default() };
+        let publish = self.list("port").into_iter().map(port).collect();
+        let attachments = self.list("in").into_iter().map(attachment).collect();
+        PodTemplate { publish, network, attachments, naming, ..PodTemplate::new(container) }
+    }
+
+    fn rules(&self) -> PlacementRules {
+        let pair = |text: &str| text.split_once(':').map(|(key, value)| (key.to_owned(), value.to_owned())).unwrap();
+        PlacementRules {
+            strategy: match self.get("strategy") {
+                Some("spread") => Strategy::Spread,
+                Some("binpack") => Strategy::Binpack,
+                _ => Strategy::Resource,
+            },
+            group: self.get("group").map(name),
+            per_server: self.number("per"),
+            require: self.list("require").into_iter().map(pair).collect(),
+            avoid: self.list("avoid").into_iter().map(name).collect(),
+            servers: self.list("on").into_iter().map(name).collect(),
+        }
+    }
+}
+
+impl World {
+    /// Does as told, a line each.
+    pub fn run(&mut self, commands: &str) -> &mut Self {
+        for line in commands.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            self.command(words[0], &words[1..]);
+        }
+        self
+    }
+
+    fn command(&mut self, verb: &str, words: &[&str]) {
+        let options = Options::parse(words);
+        match verb {
+            "server" => self.server(words),
+            "job" => self.job(words, &options),
+            "container" => self.container(words[0], &options),
+            "scale" => self.change(words[0], |job| job.count = words[1].parse().unwrap()),
+            "group" => self.change(words[0], |job| job.placement.group = Some(name(words[1]))),
+            "upgrade" => self.upgrade(words[0], options.template()),
+            "empty" => {
+                let (now, (job, slot)) = (self.now, words[0].split_once('/').unwrap());
+                self.change(job, |job| job.emptied.push(EmptiedSlot { slot: slot.parse().unwrap(), at: now }));
+            }
+            "network" => self.network(words[0], &options).unwrap(),
+            "join" => self.attach(words[1], |all| all.push(attachment(words[0]))),
+            "leave" => self.attach(words[1], |all| all.retain(|one| one.network != name(words[0]))),
+            "deljob" => drop(self.state.jobs.remove(words[0])),
+            "rm" => drop(self.state.containers.remove(words[0])),
+            "delserver" => self.delete_server(words[0]),
+            "lose" => self.liveness(words[0], Liveness::Lost),
+            "away" => self.liveness(words[0], Liveness::AgentAway),
+            "unknown" => self.liveness(words[0], Liveness::Unknown),
+            "back" => self.liveness(words[0], Liveness::Alive),
+            "drain" => self.draining(words[0], true),
+            "undrain" => self.draining(words[0], false),
+            "label" => self.label(words[0], words[1]),
+            "fail" => self.force_state(words[0], (Phase::Failed, Health::Starting)),
+            "exit" => self.force_state(words[0], (Phase::Exited, Health::Starting)),
+            "done" => self.force_state(words[0], DONE),
+            "busy" => self.force_state(words[0], (Phase::Running, Health::Unready)),
+            "sick" => self.force_state(words[0], (Phase::Running, Health::Unhealthy)),
+            "well" => self.force_state(words[0], (Phase::Running, Health::Healthy)),
+            "bad" => {
+                let how = if words[2] == "fails" { Phase::Failed } else { Phase::Starting };
+                self.bad.insert((name(words[0]), words[1].parse().unwrap()), how);
+            }
+            "tick" => self.now = self.now.after(words[0].parse().unwrap()),
+            "look" => drop(self.step()),
+            "settle" => self.converge(),
+            other => panic!("no command {other}"),
+        }
+    }
+
+    fn server(&mut self, words: &[&str]) {
+        let number = u16::try_from(self.state.servers.len() + 1).unwrap();
+        let [high, low] = number.to_be_bytes();
+        let spec = ServerSpec {
+            name: name(words[0]),
+            number,
+            address: IpAddr::V4(Ipv4Addr::new(192, 168, high + 1, low)),
+            subnet: format!("10.{high}.{low}.0/24").parse().unwrap(),
+            manager: number == 1,
+            draining: false,
+            labels: words[3..]
+                .iter()
+                .map(|word| word.split_once('=').unwrap())
+                .map(|(k, v)| (k.to_owned(), v.to_owned()))
+                .collect(),
+            key_fingerprint: String::new(),
+            facts: ServerFacts {
+                memory: words[1].parse::<Bytes>().unwrap(),
+                cpu: words[2].parse::<Cpu>().unwrap(),
+                wireguard: Some(api::network::wireguard::PublicKey([low; 32])),
+                ..ServerFacts::default()
+            },
+            joined: self.now,
+            mesh: Default::default(),
+        };
+        self.up.insert(spec.name.clone());
+        self.machines.insert(spec.name.clone(), BTreeMap::new());
+        self.state.liveness.insert(spec.name.clone(), Liveness::Alive);
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn job(&mut self, words: &[&str], options: &Options<'_>) {
+        let spec = JobSpec {
+            name: name(words[0]),
+            count: words[1].parse().unwrap(),
+            template: Arc::new(options.template()),
+            revision: 1,
+            history: Vec::new(),
+            placement: options.rules(),
+            update: UpdateRules {
+                interval: options.get("interval").map_or(Span(0), |text| text.parse().unwrap()),
+                parallel: options.number("parallel"),
+                monitor: Some(options.get("monitor").map_or(Span(0), |text| text.parse().unwrap())),
+            },
+            follow: None,
+            emptied: Vec::new(),
+            vip: None,
+            offers: Default::default(),
+            created: self.now,
+        };
+        self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn container(&mut self, which: &str, options: &Options<'_>) {
+        let spec = ContainerSpec {
+            name: name(which),
+            template: Arc::new(options.template()),
+            server: options.get("server").map(name),
+            address: options.get("ip").map(|ip| ip.parse().unwrap()),
+            power: Power::On,
+            restarts: 0,
+            grace: None,
+            avoid: options.list("avoid").into_iter().map(name).collect(),
+            hosts: options.list("host").into_iter().map(str::to_owned).collect(),
+            remove_on_exit: options.get("rm").is_some(),
+            offers: Default::default(),
+            created: self.now,
+        };
+        self.state.containers.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    /// Makes a network as the manager would: `network blue type=routed subnet=10.9.0.0/20 on=s1,s2`.
+    pub fn network(&mut self, which: &str, options: &Options<'_>) -> api::Result<()> {
+        let spec = serde_json::json!({
+            "type": options.get("type").unwrap_or("vxlan"), "subnet": options.get("subnet"), "servers": options.list("on"),
+        });
+        let spec: api::resource::Network = serde_json::from_value(spec).unwrap();
+        let record = Record {
+            name: name(which),
+            generation: 1,
+            created: self.now,
+            changed: self.now,
+            spec: spec.into(),
+            history: Vec::new(),
+        };
+        let before = self.state.records.get(Kind::Network, &record.name).cloned();
+        let record = crate::admit_record(&self.state, record, before.as_deref())?;
+        self.state.records.insert(Arc::new(record));
+        Ok(())
+    }
+
+    fn attach(&mut self, container: &str, change: impl FnOnce(&mut Vec<Attachment>)) {
+        let mut spec = self.state.containers[container].as_ref().clone();
+        change(&mut Arc::make_mut(&mut spec.template).attachments);
+        self.state.containers.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn change(&mut self, job: &str, change: impl FnOnce(&mut JobSpec)) {
+        let mut spec = self.state.jobs[job].as_ref().clone();
+        change(&mut spec);
+        self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn upgrade(&mut self, job: &str, template: PodTemplate) {
+        let until = self.now;
+        self.change(job, |spec| {
+            spec.history.push(JobRevision {
+                revision: spec.revision,
+                template: Arc::clone(&spec.template),
+                until,
+                failed: false,
+            });
+            if spec.history.len() > JobSpec::HISTORY_MAX {
+                spec.history.remove(0);
+            }
+            spec.revision += 1;
+            spec.template = Arc::new(template);
+        });
+    }
+
+    fn delete_server(&mut self, server: &str) {
+        self.state.servers.remove(server);
+        self.state.reports.remove(server);
+        self.state.liveness.remove(server);
+        self.machines.remove(server);
+        self.up.remove(server);
+    }
+
+    fn liveness(&mut self, server: &str, liveness: Liveness) {
+        self.state.liveness.insert(name(server), liveness);
+        match liveness {
+            Liveness::Alive => drop(self.up.insert(name(server))),
+            _ => drop(self.up.remove(server)),
+        }
+        if liveness == Liveness::Unknown {
+            self.state.reports.remove(server);
+        }
+    }
+
+    fn draining(&mut self, server: &str, draining: bool) {
+        let spec = ServerSpec { draining, ..self.state.servers[server].as_ref().clone() };
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn label(&mut self, server: &str, label: &str) {
+        let mut spec = self.state.servers[server].as_ref().clone();
+        let (key, value) = label.split_once('=').unwrap();
+        spec.labels.insert(key.to_owned(), value.to_owned());
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn force_state(&mut self, target: &str, fate: (Phase, Health)) {
+        let id = match target.split_once('/') {
+            Some((job, slot)) => {
+                let placements = &self.state.job_plans[job].placements;
+                let own = placements.iter().filter(|one| one.slot.to_string() == slot && one.wanted == Wanted::Run);
+                own.map(|one| one.id).max().unwrap()
+            }
+            None => self.state.container_plans[target].placement.as_ref().unwrap().id,
+        };
+        self.forced_states.insert(id, fate);
+        self.run_agents();
+    }
+
+    /// One look: proposes, checks the proposal with every law there is, applies it, and lets the agents work.
+    pub fn step(&mut self) -> Proposal {
+        let proposal = propose(&self.state, self.now, 0);
+        let next = apply(&self.state, &proposal);
+        let again = propose(&next, self.now, 0);
+        if !again.is_empty() {
+            let then = show(&apply(&next, &again));
+            panic!("planning the result again changes it: {:?}\n{}---\n{}---\n{then}", again.notes, self.show(), show(&next));
+        }
+        let violations = check(&next);
+        assert!(violations.is_empty(), "{violations:#?}\n{}", show(&next));
+        for (name, plan) in &proposal.jobs {
+            self.assert_forward_only(name, plan.as_ref());
+        }
+        self.state = next;
+        self.assert_one_address_per_slot();
+        self.notes.extend(proposal.notes.iter().map(|note| format!("{}: {}", note.name, note.message)));
+        self.run_agents();
+        self.assert_one_address_per_slot();
+        self.now = self.now.after(Span::millis(100));
+        proposal
+    }
+
+    /// What is wanted of an instance moves forward only, and nothing else about it ever changes.
+    fn assert_forward_only(&self, job: &Name, plan: Option<&JobPlan>) {
+        let Some(old) = self.state.job_plans.get(job) else { return };
+        for one in plan.iter().flat_map(|plan| &plan.placements) {
+            if let Some(before) = old.placements.iter().find(|before| before.id == one.id) {
+                assert!(before.wanted <= one.wanted, "{job}/{} goes back from {:?} to {:?}", one.slot, before.wanted, one.wanted);
+                assert_eq!(Placement { wanted: before.wanted, leases: before.leases.clone(), ..one.clone() }, *before);
+            }
+        }
+    }
+
+    fn assert_one_address_per_slot(&self) {
+        let table = name_table(&self.state);
+        for (job, plan) in &self.state.job_plans {
+            let slot_of: HashMap<Ipv4Addr, u32> = plan.placements.iter().map(|one| (one.address, one.slot)).collect();
+            let slots: Vec<u32> =
+                table.names.get(job.as_str()).into_iter().flatten().filter_map(|address| slot_of.get(address).copied()).collect();
+            assert!(slots.windows(2).all(|two| two[0] < two[1]), "{job} is answered by slots {slots:?}");
+        }
+    }
+
+    /// Every agent that answers does a part of what it was told, and reports.
+    fn run_agents(&mut self) {
+        let table = Arc::new(name_table(&self.state));
+        for server in self.up.clone() {
+            let assigned = assignment(&self.state, &server, &table).unwrap();
+            let jobs: HashMap<InstanceId, (Name, u32)> =
+                self.state.placements().map(|(owner, one)| (one.id, (owner.name().clone(), one.revision))).collect();
+            let machine = self.machines.get_mut(&server).unwrap();
+            machine.retain(|id, _| assigned.pods.contains_key(id));
+            let mounted = assigned.templates.values().flat_map(|template| template.volumes().map(str::to_owned));
+            self.volumes.entry(server.clone()).or_default().extend(mounted);
+            for (id, pod) in &assigned.pods {
+                let bad = jobs.get(id).and_then(|job| self.bad.get(job)).copied();
+                let before = machine.get(id).map(|report| report.phase);
+                let (phase, health) = self
+                    .forced_states
+                    .get(id)
+                    .copied()
+                    .filter(|_| pod.wanted == Wanted::Run)
+                    .unwrap_or_else(|| next_state(before, bad, pod.wanted));
+                machine.insert(*id, report(phase, health));
+            }
+            let report = Report {
+                shared: Default::default(),
+                applied: 1,
+                server: server.clone(),
+                generation: 0,
+                instances: machine.clone(),
+                images: Vec::new(),
+                usage: ServerUsage { volumes: self.volumes[&server].clone(), ..ServerUsage::default() },
+                problems: Vec::new(),
+                ports: self.state.reports.get(&server).map(|former| former.ports.clone()).unwrap_or_default(),
+                keys: Default::default(),
+            };
+            self.state.record_report(Arc::new(report));
+        }
+    }
+
+    /// Looks until nothing changes any more, waiting for what is due within two minutes.
+    pub fn converge(&mut self) {
+        let mut quiet = 0;
+        for _ in 0..MAX_PASSES {
+            let before = self.state.reports.clone();
+            let proposal = self.step();
+            let still = proposal.is_empty() && has_same_reports(&before, &self.state);
+            quiet = if still { quiet + 1 } else { 0 };
+            match proposal.requeue_after.filter(|_| still) {
+                Some(due) if quiet < 40 => self.now = self.now.after(due),
+                _ if quiet >= 2 => return,
+                _ => {}
+            }
+        }
+        panic!("it does not come to rest:\n{}", show(&self.state));
+    }
+
+    /// Nothing that was broken is any more.
+    pub fn heal(&mut self) {
+        self.bad.clear();
+        self.forced_states.retain(|_, fate| *fate == DONE);
+        self.run_agents();
+    }
+
+    /// The instances of a job that answer.
+    pub fn ready_count(&self, job: &str) -> usize {
+        name_table(&self.state).names.get(job).map_or(0, Vec::len)
+    }
+
+    pub fn plan(&self, job: &str) -> &JobPlan {
+        static NONE: JobPlan = JobPlan {
+            placements: Vec::new(),
+            waiting: Vec::new(),
+            rollout: None,
+            failures: Vec::new(),
+            last_failure: None,
+            homes: Vec::new(),
+            completed: Vec::new(),
+        };
+        self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
+    }
+
+    /// Where a slot runs.
+    pub fn server_of(&self, target: &str) -> Option<String> {
+        let (job, slot) = target.split_once('/').unwrap();
+        let own = self.plan(job).placements.iter().filter(|one| one.slot.to_string() == slot && one.wanted == Wanted::Run);
+        own.max_by_key(|one| one.id).map(|one| one.server.to_string())
+    }
+
+    pub fn rollout(&self, job: &str) -> Option<RolloutState> {
+        self.plan(job).rollout.as_ref().map(|rollout| rollout.state)
+    }
+
+    pub fn show(&self) -> String {
+        show(&self.state)
+    }
+
+    pub fn why(&self, target: &str) -> String {
+        let why = crate::why(&self.state, &target.parse().unwrap(), self.now);
+        match why {
+            Ok(why) => {
+                let fix = why.fix.map(|fix| format!("fix: {fix}"));
+                [vec![why.answer], why.facts.iter().map(|fact| format!("  {fact}")).collect(), fix.into_iter().collect()]
+                    .concat()
+                    .join("\n")
+            }
+            Err(error) => format!("error: {error}"),
+        }
+    }
+}
+
+fn has_same_reports(before: &imbl::OrdMap<Name, Arc<Report>>, after: &ClusterState) -> bool {
+    before
+        .iter()
+        .map(|(name, report)| (name, report.as_ref()))
+        .eq(after.reports.iter().map(|(name, report)| (name, report.as_ref())))
+}
+
+/// How the fake agents say that a program has ended well.
+const DONE: (Phase, Health) = (Phase::Exited, Health::Healthy);
+
+/// The step an agent takes with an instance.
+fn next_state(before: Option<Phase>, bad: Option<Phase>, wanted: Wanted) -> (Phase, Health) {
+    match (before, wanted, bad) {
+        (None, _, _) => (Phase::Starting, Health::Starting),
+        (Some(Phase::Stopping | Phase::Exited), Wanted::Drain, _) => (Phase::Exited, Health::Starting),
+        (Some(_), Wanted::Drain, _) => (Phase::Stopping, Health::Starting),
+        (Some(_), _, Some(phase)) => (phase, Health::Starting),
+        (Some(_), _, None) => (Phase::Running, Health::Healthy),
+    }
+}
+
+pub fn report(phase: Phase, health: Health) -> InstanceReport {
+    let failed = phase == Phase::Failed;
+    InstanceReport {
+        phase,
+        health,
+        message: failed.then(|| "its program ended with exit code 1".to_owned()),
+        last_lines: if failed { vec!["nginx: [emerg] unknown directive".to_owned()] } else { Vec::new() },
+        pid: None,
+        started: None,
+        exit_code: ((phase, health) == DONE).then_some(0),
+        restarts: 0,
+        asked: None,
+        starved: 0,
+        limits: Vec::new(),
+        checks: BTreeMap::new(),
+        started_with: BTreeMap::new(),
+        undelivered: false,
+    }
+}
+
+/// The plan as text, a line each instance.
+pub fn show(cluster: &ClusterState) -> String {
+    let mut out = String::new();
+    for (job, plan) in &cluster.job_plans {
+        let mut placements: Vec<&Placement> = plan.placements.iter().collect();
+        placements.sort_by_key(|one| (one.slot, one.id));
+        for one in placements {
+            let state = cluster.report_of(one).map_or("-".to_owned(), |report| format!("{:?}", report.phase));
+            let (id, slot, server) = (one.id, one.slot, &one.server);
+            writeln!(out, "{job}/{slot} #{id} {server} r{} {:?} {state}", one.revision, one.wanted).unwrap();
+        }
+        for waiting in &plan.waiting {
+            writeln!(out, "{job}/{} waits: {}", waiting.slot, waiting.reasons.join("; ")).unwrap();
+        }
+        if let Some(rollout) = &plan.rollout {
+            writeln!(out, "{job} {} → {}: {:?}", rollout.from, rollout.to, rollout.state).unwrap();
+        }
+    }
+    for (name, plan) in &cluster.container_plans {
+        match &plan.placement {
+            Some(one) => {
+                writeln!(out, "{name} {} {} {:?} {}", one.server, one.address, one.wanted, plan.waiting.join("; ")).unwrap()
+            }
+            None => writeln!(out, "{name} waits: {}", plan.waiting.join("; ")).unwrap(),
+        }
+    }
+    out
+}

@@ -1,0 +1,205 @@
+//! Lone containers: placed once, and never moved by themselves.
+
+use crate::{
+    network::lease,
+    planner::cluster_view::{ClusterView, ObservedState},
+    schedule::{
+        PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, explain,
+        fleet::{Fleet, Resources, ServerSet},
+    },
+    storage::locality,
+    workload::start_order,
+};
+use api::{
+    Name, Timestamp,
+    plan::{ContainerPlan, Placement, Wanted},
+    report::Phase,
+    spec::{ContainerSpec, PlacementRules},
+};
+
+/// A container's plan as it is being changed.
+pub(crate) struct Draft<'a> {
+    pub name: &'a Name,
+    /// None: it was removed, and its instance is going.
+    pub spec: Option<&'a ContainerSpec>,
+    pub plan: ContainerPlan,
+    /// Its program ended, and that was all it was for.
+    pub remove: bool,
+    pub notes: Vec<String>,
+    pub wake: Option<Timestamp>,
+    /// Something else has to come first.
+    awaits_dependency: bool,
+}
+
+impl<'a> Draft<'a> {
+    /// All that follows without placing anything. None when nothing does.
+    pub fn prepare(
+        view: &ClusterView<'_>,
+        name: &'a Name,
+        spec: Option<&'a ContainerSpec>,
+        plan: Option<&ContainerPlan>,
+    ) -> Option<Self> {
+        let mut draft = Self {
+            name,
+            spec,
+            plan: plan.cloned().unwrap_or_default(),
+            remove: false,
+            notes: Vec::new(),
+            wake: None,
+            awaits_dependency: false,
+        };
+        if let Some(placement) = draft.plan.placement.take() {
+            draft.plan.placement = draft.update_placement(view, placement);
+            draft.plan.waiting = draft.predecessor_reasons();
+        }
+        draft.apply_start_order(view);
+        let settled = draft.plan.placement.is_some() && draft.plan.waiting.is_empty() && !draft.remove;
+        let same = plan.is_some_and(|plan| *plan == draft.plan) && draft.wake.is_none();
+        (!settled || !same).then_some(draft)
+    }
+
+    fn update_placement(&mut self, view: &ClusterView<'_>, mut placement: Placement) -> Option<Placement> {
+        let wanted = self.spec.filter(|spec| placement.belongs_to(spec.created));
+        let observed = view.observe(&placement);
+        // What could never be started stays until somebody has seen why.
+        let ended = matches!(observed, ObservedState::Ended | ObservedState::Completed)
+            && view.report(&placement).is_some_and(|report| report.phase == Phase::Exited);
+        if wanted.is_some_and(|spec| spec.remove_on_exit) && ended {
+            self.remove = true;
+        }
+        if wanted.is_none() || self.remove {
+            placement.wanted = Wanted::Stop;
+        }
+        if observed == ObservedState::NoServer {
+            self.notes.push(format!("its server {} was removed from the cluster, and its files with it", placement.server));
+        }
+        if placement.wanted == Wanted::Stop && observed == ObservedState::Absent && view.may_be_in_transit(&placement) {
+            self.wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
+        }
+        (!view.is_gone(&placement, placement.wanted)).then_some(placement)
+    }
+
+    fn apply_start_order(&mut self, view: &ClusterView<'_>) {
+        let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
+        if let Some(after) = start_order::unmet_dependency(view, &spec.template) {
+            (self.awaits_dependency, self.plan.waiting) = (true, vec![start_order::waiting_reason(view, after)]);
+        }
+    }
+
+    /// Waits for a place.
+    pub fn needs_placement(&self) -> bool {
+        self.spec.is_some() && !self.remove && !self.awaits_dependency && self.plan.placement.is_none()
+    }
+
+    /// Finds a place, if there is one.
+    pub fn place<'f>(&mut self, view: &ClusterView<'f>, fleet: &mut Fleet<'f>) {
+        let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
+        self.plan.waiting.clear();
+        let (rules, counts, slot) = (PlacementRules::default(), SlotCounts::default(), slot_constraints(view, spec));
+        let request = request(view, spec, &rules);
+        let mut search = Search::new(fleet, &request, &counts);
+        let found = search.choose(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot);
+        let Some((server, (id, address))) = found.and_then(|server| Some((server, fleet.allocate(server, spec.address)?))) else {
+            return;
+        };
+        let reason = match (&spec.server, spec.address) {
+            (Some(_), _) => "the server asked for".to_owned(),
+            (None, Some(address)) => format!("address {address} is its"),
+            (None, None) => format!("largest free share, {} %", fleet.hosts[server].free_share() / 10_000),
+        };
+        let placed = view.now.max(spec.created);
+        let server_name = view.servers[server].spec.name.clone();
+        self.notes.push(format!("{} → {server_name}", self.name));
+        let placement = Placement {
+            id,
+            slot: 1,
+            server: server_name,
+            address,
+            revision: 0,
+            wanted: Wanted::Run,
+            placed,
+            reason,
+            leases: Vec::new(),
+        };
+        fleet.add_placement(server, &placement, request.resources);
+        fleet.reserve_ports(server, self.name.as_str(), &spec.template);
+        fleet.anti_affinity.add(self.name, server);
+        self.plan.placement = Some(placement);
+    }
+
+    /// Says why it waits, once all placing is done.
+    pub fn explain(&mut self, view: &ClusterView<'_>, fleet: &Fleet<'_>) {
+        if let Some(spec) = self.spec.filter(|_| self.needs_placement()) {
+            self.plan.waiting = explain_unplaced(view, fleet, spec).reasons;
+        }
+    }
+
+    /// A container made anew waits until the old one of its name is gone.
+    fn predecessor_reasons(&self) -> Vec<String> {
+        let leaving = self.plan.placement.as_ref().filter(|placement| placement.wanted != Wanted::Run);
+        match leaving.filter(|_| self.spec.is_some() && !self.remove) {
+            Some(old) => vec![format!("its predecessor of the same name is still being removed on {}", old.server)],
+            None => Vec::new(),
+        }
+    }
+}
+
+fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r PlacementRules) -> Request<'r> {
+    let mut request = Request {
+        name: &spec.name,
+        resources: Resources::reserved_by(&spec.template),
+        volumes: spec.template.volumes().collect(),
+        affinities: crate::storage::volume::affinities(view.state, &spec.template),
+        platforms: crate::schedule::platform::requirements(view.state, &spec.template),
+        rules,
+        allowed: lease::intersect(allowed_servers(view, spec), lease::servers_with_networks(view, &spec.template)),
+        anchor: None,
+        ports: &spec.template.publish,
+        address: spec.address,
+        standalone: true,
+        stops_first: false,
+    };
+    if is_unpinned(spec) {
+        request.affinities.extend(locality::conflicting_affinities(view.state, &spec.template));
+    }
+    request
+}
+
+/// A container goes where volumes of its are, unless a person has said where it shall be.
+fn slot_constraints(view: &ClusterView<'_>, spec: &ContainerSpec) -> Slot {
+    let servers = if is_unpinned(spec) { locality::servers_with_all_volumes(view.state, &spec.template) } else { Vec::new() };
+    Slot { homes: view.indexes(&servers), ..Slot::default() }
+}
+
+/// Whether the planner chooses the container's server.
+const fn is_unpinned(spec: &ContainerSpec) -> bool {
+    spec.server.is_none() && spec.address.is_none()
+}
+
+/// The servers in question: the one asked for, or the one whose address is asked for. None: any.
+fn allowed_servers(view: &ClusterView<'_>, spec: &ContainerSpec) -> Option<ServerSet> {
+    if let Some(server) = &spec.server {
+        return Some(view.index(server).into_iter().collect());
+    }
+    let address = spec.address?;
+    let holders = view.servers.iter().enumerate().filter(|(_, server)| server.spec.subnet.contains(&address));
+    Some(holders.map(|(index, _)| index).collect())
+}
+
+/// Why no server takes a container.
+pub(crate) fn explain_unplaced(view: &ClusterView<'_>, fleet: &Fleet<'_>, spec: &ContainerSpec) -> PlacementFailure {
+    match (&spec.server, spec.address) {
+        (Some(server), _) if view.index(server).is_none() => {
+            let promotion = format!("use its replica: roost db promote {}", spec.name);
+            let fix = crate::resource::db::has_replica(view.state, &spec.name).then_some(promotion);
+            return PlacementFailure { reasons: vec![format!("no server {server}")], fix };
+        }
+        (None, Some(address)) if allowed_servers(view, spec).is_some_and(|servers| servers.is_empty()) => {
+            return PlacementFailure { reasons: vec![format!("address {address} is in no server's subnet")], fix: None };
+        }
+        _ => {}
+    }
+    let rules = PlacementRules::default();
+    let request = request(view, spec, &rules);
+    explain(SchedulingContext { fleet, request: &request, slot_counts: &SlotCounts::default() }, &slot_constraints(view, spec))
+}

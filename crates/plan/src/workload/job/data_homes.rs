@@ -1,0 +1,81 @@
+//! Homes: on which server the data of a job's slots is.
+//!
+//! A slot whose template has [data](crate::data) goes back to the server that has it, or waits for it: an empty volume of the same name on
+//! another server would look like lost data. It begins with empty ones elsewhere only when a person has said so
+//! ([`JobSpec::emptied`]), or when its server was removed from the cluster.
+
+use super::{Draft, Job};
+use crate::{planner::cluster_view::ClusterView, storage::locality, workload::template::template_of};
+use api::{
+    cluster::server::Liveness,
+    plan::{Home, JobPlan, Placement, Wanted},
+    spec::JobSpec,
+};
+use std::collections::BTreeSet;
+
+impl Draft<'_> {
+    /// Forgets homes that are none any more, and notes new ones.
+    pub(super) fn update_homes(&mut self, view: &ClusterView<'_>) {
+        let spec = self.spec;
+        self.plan.homes.retain(|home| view.index(&home.server).is_some() && is_data_current(spec, home.slot, home.since));
+        let stateful = revisions_with_data(view, spec, &self.plan);
+        for placement in
+            self.plan.placements.iter().filter(|one| stateful.contains(&one.revision) && may_have_written(view, spec, one))
+        {
+            if let Err(at) = self.plan.homes.binary_search_by_key(&placement.slot, |home| home.slot) {
+                let home = Home { slot: placement.slot, server: placement.server.clone(), since: placement.placed };
+                self.plan.homes.insert(at, home);
+            }
+        }
+    }
+
+    /// Where the data of a slot is.
+    pub(super) fn homes(&self, view: &ClusterView<'_>, slot: u32) -> Vec<usize> {
+        homes(view, Job { spec: self.spec, plan: &self.plan }, slot)
+    }
+}
+
+/// The plan with which a new job begins. Admission has refused the job if its data cannot be assigned to its slots.
+pub(super) fn initial_plan(view: &ClusterView<'_>, spec: &JobSpec) -> JobPlan {
+    let homes = locality::initial_homes(view.state, spec, locality::base_container(view.state, &spec.template));
+    JobPlan { homes: homes.unwrap_or_default(), ..JobPlan::default() }
+}
+
+/// The revisions of a job's instances that keep data on their servers.
+fn revisions_with_data(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeSet<u32> {
+    let mut revisions = BTreeSet::new();
+    revisions.extend(plan.placements.iter().map(|placement| placement.revision));
+    revisions.retain(|revision| template_of(spec, *revision).is_some_and(|template| locality::has_data(view.state, template)));
+    revisions
+}
+
+/// Whether data from then has not been given up since.
+fn is_data_current(spec: &JobSpec, slot: u32, since: api::Timestamp) -> bool {
+    since >= spec.created && spec.emptied.iter().all(|emptied| emptied.slot != slot || since >= emptied.at)
+}
+
+/// Has this instance written to volumes, as far as anybody knows? One that a living server never started has not.
+fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placement) -> bool {
+    let ran = || match view.server(&placement.server) {
+        Some(server) if server.liveness == Liveness::Alive => view.report(placement).is_some_and(|report| report.has_run()),
+        known => known.is_some(),
+    };
+    // It cannot start before each of its volumes has a holder.
+    let waits = |name| {
+        view.state.volumes.get(name).is_some_and(|volume| crate::storage::volume::accessible_from(view.state, volume).is_none())
+    };
+    let could_run = || template_of(spec, placement.revision).is_some_and(|template| !template.volumes().any(waits));
+    could_run() && placement.wanted == Wanted::Run && is_data_current(spec, placement.slot, placement.placed) && ran()
+}
+
+/// Is a home noted for every instance that has one?
+pub(super) fn are_recorded(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> bool {
+    let noted = |one: &Placement| plan.homes.binary_search_by_key(&one.slot, |home| home.slot).is_ok();
+    let stateful = revisions_with_data(view, spec, plan);
+    plan.placements.iter().all(|one| !stateful.contains(&one.revision) || noted(one) || !may_have_written(view, spec, one))
+}
+
+/// The servers that have the data of a slot, if it has any.
+pub(crate) fn homes(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>, slot: u32) -> Vec<usize> {
+    view.indexes(&locality::servers_of_slot(view.state, spec, plan, slot))
+}

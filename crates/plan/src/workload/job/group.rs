@@ -1,0 +1,162 @@
+//! Groups: jobs that share one server.
+
+use crate::{
+    planner::cluster_view::ClusterView,
+    schedule::{
+        Request, SchedulingContext, Search, Slot, SlotCounts, fit,
+        fleet::{Fleet, Resources, ServerSet},
+        platform::{Requirement, requirements},
+    },
+    workload::template::{effective_revision, template_of},
+};
+use api::{
+    InstanceId, Name,
+    cluster::server::Liveness,
+    plan::{JobPlan, Placement},
+    spec::{JobSpec, PlacementRules},
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, HashMap},
+};
+
+/// The server of each group that has one.
+#[derive(Default)]
+pub(crate) struct Groups {
+    anchors: HashMap<Name, usize>,
+}
+
+impl Groups {
+    /// A group is where most of its slots are, each where its newest instance is; servers that are lost or being drained
+    /// aside.
+    pub fn from_view(view: &ClusterView<'_>) -> Self {
+        let mut counts: HashMap<&Name, BTreeMap<usize, usize>> = HashMap::new();
+        for (job, spec) in &view.state.jobs {
+            let Some(group) = &spec.placement.group else { continue };
+            let Some(plan) = view.state.job_plans.get(job) else { continue };
+            for (_, server) in anchoring_instances(view, spec, plan).into_values() {
+                *counts.entry(group).or_default().entry(server).or_default() += 1;
+            }
+        }
+        let most = |on: BTreeMap<usize, usize>| on.into_iter().min_by_key(|(server, count)| (Reverse(*count), *server));
+        let anchors = counts.into_iter().filter_map(|(group, on)| Some((group.clone(), most(on)?.0)));
+        Self { anchors: anchors.collect() }
+    }
+
+    /// Where a group is.
+    pub fn anchor(&self, group: Option<&Name>) -> Option<usize> {
+        self.anchors.get(group?).copied()
+    }
+
+    /// Chooses a place for a group that has none: where the whole of it fits, if there is such a server.
+    pub fn choose_anchor(&mut self, cluster: &ClusterView<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
+        let Some(group) = spec.placement.group.as_ref().filter(|group| !self.anchors.contains_key(*group)) else { return };
+        let whole = GroupRequirements::collect(cluster, group);
+        let rules = PlacementRules { strategy: spec.placement.strategy, ..whole.rules };
+        let allowed = allowed_servers(cluster, &rules);
+        let request = Request {
+            volumes: BTreeSet::new(),
+            affinities: Vec::new(),
+            platforms: whole.platforms,
+            name: &spec.name,
+            resources: whole.resources,
+            rules: &rules,
+            allowed,
+            anchor: None,
+            ports: &[],
+            address: None,
+            standalone: false,
+            stops_first: false,
+        };
+        let (counts, slot) = (SlotCounts::default(), Slot::default());
+        let first = Search::new(fleet, &request, &counts)
+            .choose(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot);
+        let view = SchedulingContext { fleet, request: &request, slot_counts: &counts };
+        let meets = |server: usize| {
+            let enemies = whole.members.iter().flat_map(|member| fleet.anti_affinity.avoided_by(member));
+            enemies.into_iter().any(|enemy| fleet.anti_affinity.is_on(enemy, server))
+        };
+        // Only where the best is barred to another job of the group, all have to be looked at.
+        let fitting = (0..fleet.hosts.len()).filter(|server| fit(view, *server, &slot).is_ok() && !meets(*server));
+        let best = match first {
+            Some(server) if meets(server) => fitting.min_by_key(|server| view.score(*server, &slot)),
+            first => first,
+        };
+        if let Some(best) = best {
+            self.anchors.insert(group.clone(), best);
+        }
+    }
+
+    /// Says that an instance of a group was put there: the others follow.
+    pub fn record_placement(&mut self, group: Option<&Name>, server: usize) {
+        if let Some(group) = group {
+            self.anchors.entry(group.clone()).or_insert(server);
+        }
+    }
+}
+
+/// The newest instance of each slot, of those that hold their group somewhere. While a group moves, the old ones no longer
+/// hold it; one that is on its way out for want of room does, until it is gone.
+fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
+    let mut newest: BTreeMap<u32, (InstanceId, usize)> = BTreeMap::new();
+    let own = plan.placements.iter().filter(|placement| placement.belongs_to(spec.created) && placement.slot <= spec.count);
+    for (placement, server) in own.filter_map(|placement| Some((placement, anchoring_server(view, placement)?))) {
+        let best = newest.entry(placement.slot).or_insert((placement.id, server));
+        *best = (*best).max((placement.id, server));
+    }
+    newest
+}
+
+/// The server an instance holds its group on.
+fn anchoring_server(view: &ClusterView<'_>, placement: &Placement) -> Option<usize> {
+    let at = view.index(&placement.server).filter(|_| !view.is_gone(placement, placement.wanted))?;
+    let server = &view.servers[at];
+    (server.liveness != Liveness::Lost && !server.spec.draining).then_some(at)
+}
+
+/// A group as one thing to be placed.
+struct GroupRequirements<'l> {
+    members: Vec<&'l Name>,
+    resources: Resources,
+    platforms: Vec<Requirement>,
+    rules: PlacementRules,
+}
+
+impl<'l> GroupRequirements<'l> {
+    fn collect(view: &ClusterView<'l>, group: &Name) -> Self {
+        let mut whole = Self {
+            members: Vec::new(),
+            resources: Resources::default(),
+            platforms: Vec::new(),
+            rules: PlacementRules::default(),
+        };
+        for (job, spec) in view.state.jobs.iter().filter(|(_, spec)| spec.placement.group.as_ref() == Some(group)) {
+            let plan = view.state.job_plans.get(job).map(AsRef::<JobPlan>::as_ref);
+            if let Some(template) = template_of(spec, effective_revision(spec, plan)) {
+                whole.resources = whole.resources.plus(Resources::reserved_by(template).times(spec.count));
+                whole.platforms.extend(requirements(view.state, template));
+            }
+            whole.members.push(job);
+            whole.add_rules(&spec.placement);
+        }
+        whole
+    }
+
+    fn add_rules(&mut self, rules: &PlacementRules) {
+        self.rules.require.extend(rules.require.iter().map(|(key, value)| (key.clone(), value.clone())));
+        let both = |server: &Name| self.rules.servers.contains(server);
+        self.rules.servers = match (self.rules.servers.is_empty(), rules.servers.is_empty()) {
+            (_, true) => std::mem::take(&mut self.rules.servers),
+            (true, false) => rules.servers.clone(),
+            (false, false) => rules.servers.iter().filter(|server| both(server)).cloned().collect(),
+        };
+    }
+}
+
+/// The servers a job names, as positions. None: any.
+pub(super) fn allowed_servers(view: &ClusterView<'_>, rules: &PlacementRules) -> Option<ServerSet> {
+    if rules.servers.is_empty() {
+        return None;
+    }
+    Some(rules.servers.iter().filter_map(|server| view.index(server)).collect())
+}

@@ -1,0 +1,355 @@
+//! Jobs: from what is asked for, planned and reported, to what has to change. First without placing anything (this file,
+//! `slot`, `rollout`), so that everything given back is known before anything is given out (`place`).
+
+mod completion;
+mod data_homes;
+mod group;
+mod place;
+mod rollout;
+mod slot;
+mod stop_first;
+
+pub(crate) use group::Groups;
+pub(crate) use place::{explain_unplaced, explain_waiting, place};
+pub(crate) use slot::eviction_reason;
+
+use crate::{
+    planner::cluster_view::{ClusterView, ObservedState},
+    schedule::fleet::Fleet,
+    workload::{
+        start_order,
+        template::{effective_revision, is_completed, template_of},
+    },
+};
+use api::{
+    Name, Span, Timestamp,
+    plan::{JobPlan, SlotFailures, Waiting, Wanted, retry_delay},
+    spec::JobSpec,
+};
+use std::collections::{HashMap, HashSet};
+
+/// An instance that has lived and served this long has put its slot's failures behind it. One that fails sooner each time
+/// is one that keeps failing, also when it served for a moment.
+pub(crate) const FAILURE_RESET_AGE: Span = Span::seconds(10);
+
+/// Rounds in which an upgrade comes to rest: each retires instances or ends a wait, and there are few kinds of either.
+const MAX_RECONCILE_ROUNDS: usize = 8;
+
+/// A job's plan as it is being changed.
+pub(crate) struct Draft<'a> {
+    pub name: &'a Name,
+    pub spec: &'a JobSpec,
+    pub plan: JobPlan,
+    /// The revision that instances should run.
+    pub target: u32,
+    pub needs: Vec<Need>,
+    /// How its slots stood before anything was placed.
+    slots: slot::SlotSummary,
+    /// Slots for which there was no place.
+    pub unplaced: Vec<u32>,
+    /// Instances placed, or stopped to make room, in this look.
+    pub started: u32,
+    /// As many an upgrade may begin in this look.
+    batch: u32,
+    /// For the events.
+    pub notes: Vec<String>,
+    /// When something is due though nothing is reported.
+    pub wake: Option<Timestamp>,
+    /// Servers that slots with failures ran on lately.
+    failed_servers: HashMap<u32, Vec<usize>>,
+}
+
+/// A job as it is asked for and planned.
+#[derive(Clone, Copy)]
+pub(crate) struct Job<'a> {
+    pub spec: &'a JobSpec,
+    pub plan: &'a JobPlan,
+}
+
+/// The cluster as places are looked for in it.
+#[derive(Clone, Copy)]
+pub(crate) struct PlacementInputs<'a, 'f> {
+    pub view: &'a ClusterView<'f>,
+    pub fleet: &'a Fleet<'f>,
+    pub groups: &'a Groups,
+}
+
+/// A slot that needs an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Need {
+    pub slot: u32,
+    pub cause: Cause,
+}
+
+/// Why a slot needs an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It has none.
+    New,
+    /// Its last one failed.
+    Failed,
+    /// It was on this server, which is lost.
+    Lost(Name),
+    /// Its instance runs, but its checks fail.
+    Unhealthy,
+    /// Its instance has to leave this server.
+    Moved(Name),
+    /// Its instance runs another revision.
+    Outdated,
+}
+
+impl<'a> Draft<'a> {
+    /// All that follows for a job without placing anything. None when nothing does.
+    pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
+        if plan.is_some_and(|plan| is_steady(view, groups, spec, plan)) {
+            return None;
+        }
+        let plan = plan.cloned().unwrap_or_else(|| data_homes::initial_plan(view, spec));
+        let mut draft = Self {
+            name: &spec.name,
+            spec,
+            target: spec.revision,
+            plan,
+            needs: Vec::new(),
+            slots: slot::SlotSummary::default(),
+            unplaced: Vec::new(),
+            started: 0,
+            batch: 0,
+            notes: Vec::new(),
+            wake: None,
+            failed_servers: HashMap::new(),
+        };
+        draft.reconcile(view, groups);
+        Some(draft)
+    }
+
+    /// Every change that needs no new place. What is retired may be what an upgrade has waited for, and the other way round: an
+    /// upgrade is looked at until nothing changes any more.
+    pub fn reconcile(&mut self, view: &ClusterView<'_>, groups: &Groups) {
+        self.reconcile_once(view, groups);
+        for _ in 1..MAX_RECONCILE_ROUNDS {
+            if !self.is_upgrading() {
+                return;
+            }
+            let before = self.plan.clone();
+            self.reconcile_once(view, groups);
+            if self.plan == before {
+                return;
+            }
+        }
+    }
+
+    fn reconcile_once(&mut self, view: &ClusterView<'_>, groups: &Groups) {
+        self.plan.waiting.clear();
+        self.needs.clear();
+        self.unplaced.clear();
+        self.started = 0;
+        self.discard_predecessor();
+        self.stop_drained(view);
+        self.update_homes(view);
+        self.start_rollout(view);
+        self.check_rollout(view);
+        self.target = effective_revision(self.spec, Some(&self.plan));
+        self.stop_exited(view);
+        self.record_completions(view);
+        self.reset_failures(view);
+        self.remove_gone(view);
+        self.slots = self.evaluate_slots(view, groups);
+        self.pace_rollout(view);
+        self.apply_backoff(view);
+        self.apply_start_order(view);
+        self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
+    }
+
+    /// Asks for a look at this time at the latest.
+    pub(crate) fn wake_at(&mut self, at: Timestamp) {
+        self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+    }
+
+    /// A job deleted and made anew under the same name begins anew, whatever the plan of the old one says.
+    fn discard_predecessor(&mut self) {
+        let created = self.spec.created;
+        for placement in &mut self.plan.placements {
+            if !placement.belongs_to(created) && placement.wanted == Wanted::Run {
+                placement.wanted = Wanted::Stop;
+            }
+        }
+        self.plan.rollout = self.plan.rollout.take().filter(|rollout| rollout.started >= created);
+        self.plan.failures.retain(|failures| failures.last >= created && failures.slot <= self.spec.count);
+    }
+
+    /// Stops what has drained.
+    fn stop_drained(&mut self, view: &ClusterView<'_>) {
+        for placement in &mut self.plan.placements {
+            if placement.wanted == Wanted::Drain
+                && matches!(view.observe(placement), ObservedState::Ended | ObservedState::Completed)
+            {
+                placement.wanted = Wanted::Stop;
+            }
+        }
+    }
+
+    /// Drops what is gone, so that its room and address are free.
+    fn remove_gone(&mut self, view: &ClusterView<'_>) {
+        let failures: HashMap<u32, Timestamp> =
+            self.plan.failures.iter().map(|failures| (failures.slot, retry_at(failures))).collect();
+        let former = &mut self.failed_servers;
+        let mut wake = None;
+        self.plan.placements.retain(|placement| {
+            let retry = failures.get(&placement.slot).filter(|_| placement.wanted != Wanted::Run);
+            if let (Some(_), Some(server)) = (retry, view.index(&placement.server)) {
+                former.entry(placement.slot).or_default().push(server);
+            }
+            let absent = view.observe(placement) == ObservedState::Absent;
+            if absent && placement.wanted != Wanted::Run && view.may_be_in_transit(placement) {
+                wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
+            }
+            // A failed one keeps its room until its slot is tried again, and reminds us where it failed.
+            let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| view.now < *at);
+            held || !view.is_gone(placement, placement.wanted)
+        });
+        if let Some(at) = wake {
+            self.wake_at(at);
+        }
+    }
+
+    /// Instances whose program ended are stopped at once, and counted as failures.
+    fn stop_exited(&mut self, view: &ClusterView<'_>) {
+        let abandoned = self.abandoned_revision();
+        let mut failed = Vec::new();
+        for placement in self.plan.placements.iter_mut().filter(|placement| placement.wanted == Wanted::Run) {
+            let observed = view.observe(placement);
+            if abandoned == Some(placement.revision) && !matches!(observed, ObservedState::Serving | ObservedState::Completed) {
+                placement.wanted = Wanted::Stop;
+            } else if observed == ObservedState::Ended {
+                placement.wanted = Wanted::Stop;
+                failed.push(placement.clone());
+            }
+        }
+        for placement in failed.iter().filter(|placement| placement.slot <= self.spec.count) {
+            self.count_failure(placement.slot, view.now);
+            self.plan.last_failure = Some(self.describe_failure(view, placement, ObservedState::Ended, false));
+        }
+    }
+
+    pub(crate) fn count_failure(&mut self, slot: u32, now: Timestamp) {
+        self.plan.last_failure = None;
+        match self.plan.failures.iter_mut().find(|failures| failures.slot == slot) {
+            Some(failures) => {
+                failures.count = failures.count.saturating_add(1);
+                failures.last = now;
+            }
+            None => self.plan.failures.push(SlotFailures { slot, count: 1, last: now.max(self.spec.created) }),
+        }
+    }
+
+    /// A slot whose instance has served for a while has not failed.
+    fn reset_failures(&mut self, view: &ClusterView<'_>) {
+        if self.plan.failures.is_empty() {
+            return;
+        }
+        let serving =
+            self.plan.placements.iter().filter(|p| p.wanted == Wanted::Run && view.observe(p) == ObservedState::Serving);
+        let since: HashMap<u32, Timestamp> = serving.map(|placement| (placement.slot, placement.placed)).collect();
+        let mut wake = None;
+        self.plan.failures.retain(|failures| match since.get(&failures.slot).map(|placed| placed.after(FAILURE_RESET_AGE)) {
+            Some(steady) if steady <= view.now => false,
+            Some(steady) => {
+                wake = Some(wake.map_or(steady, |at: Timestamp| at.min(steady)));
+                true
+            }
+            None => true,
+        });
+        if let Some(at) = wake {
+            self.wake_at(at);
+        }
+    }
+
+    /// A slot that failed waits for its pause, and is tried again after it.
+    fn apply_backoff(&mut self, view: &ClusterView<'_>) {
+        let pauses: HashMap<u32, SlotFailures> =
+            self.plan.failures.iter().map(|failures| (failures.slot, failures.clone())).collect();
+        let mut kept = Vec::new();
+        for mut need in std::mem::take(&mut self.needs) {
+            match pauses.get(&need.slot).filter(|_| matches!(need.cause, Cause::New | Cause::Unhealthy)) {
+                Some(failures) if view.now < retry_at(failures) => {
+                    self.wake_at(retry_at(failures));
+                    self.slots.paused += 1;
+                    if need.cause == Cause::New {
+                        self.plan.waiting.push(backoff_status(failures));
+                    }
+                }
+                Some(_) if need.cause == Cause::New => {
+                    need.cause = Cause::Failed;
+                    kept.push(need);
+                }
+                _ => kept.push(need),
+            }
+        }
+        self.needs = kept;
+    }
+
+    /// Slots without an instance wait for what has to come first. Those that have one go on as they are, also with another revision.
+    fn apply_start_order(&mut self, view: &ClusterView<'_>) {
+        if self.is_upgrading() {
+            return;
+        }
+        let template = template_of(self.spec, self.target).unwrap_or(&self.spec.template);
+        let Some(after) = start_order::unmet_dependency(view, template) else { return };
+        for need in self.needs.extract_if(.., |need| matches!(need.cause, Cause::New | Cause::Failed | Cause::Lost(_))) {
+            let reasons = vec![start_order::waiting_reason(view, after)];
+            self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.name.clone()), paused: false });
+            self.slots.paused += 1;
+        }
+    }
+
+    /// Servers that a slot had better keep away from.
+    pub(crate) fn failed_servers(&self, slot: u32) -> &[usize] {
+        self.failed_servers.get(&slot).map_or(&[], Vec::as_slice)
+    }
+
+    /// Slots with instances that are on their way out.
+    pub(crate) fn terminating_slots(&self) -> HashSet<u32> {
+        self.plan.placements.iter().filter(|placement| placement.wanted != Wanted::Run).map(|placement| placement.slot).collect()
+    }
+}
+
+/// When a slot that failed may be tried again.
+pub(crate) fn retry_at(failures: &SlotFailures) -> Timestamp {
+    failures.last.after(retry_delay(failures.count))
+}
+
+pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
+    let times = if failures.count == 1 { "once".to_owned() } else { format!("{} times in a row", failures.count) };
+    let pause = retry_delay(failures.count);
+    Waiting {
+        slot: failures.slot,
+        reasons: vec![format!("failed {times}: tried again after a pause of {pause}")],
+        after: None,
+        paused: true,
+    }
+}
+
+/// Is everything as it should be? Says no in doubt; then the whole of [`Draft::settle`] finds that nothing changes.
+fn is_steady(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
+    let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == spec.count as usize;
+    let target = effective_revision(spec, Some(plan));
+    if !quiet || !rollout::is_finished(spec, plan) || !data_homes::are_recorded(view, spec, plan) {
+        return false;
+    }
+    let mut seen = vec![false; plan.placements.len()];
+    plan.placements.iter().all(|placement| {
+        let slot = (placement.slot as usize).wrapping_sub(1);
+        let first = seen.get_mut(slot).is_some_and(|seen| !std::mem::replace(seen, true));
+        first
+            && placement.wanted == Wanted::Run
+            && placement.revision == target
+            && placement.belongs_to(spec.created)
+            && match view.observe(placement) {
+                ObservedState::Serving => true,
+                ObservedState::Completed => is_completed(plan, placement.slot, target),
+                _ => false,
+            }
+            && eviction_reason(view, groups, spec, placement).is_none()
+    })
+}

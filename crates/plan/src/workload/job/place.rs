@@ -1,0 +1,428 @@
+//! Finding places for what a job needs.
+
+use super::{
+    Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status, data_homes::homes, group::allowed_servers,
+    stop_first::Conflict,
+};
+use crate::{
+    network::lease,
+    planner::cluster_view::{ClusterView, ObservedState},
+    schedule::{
+        PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, explain, fit,
+        fleet::{Fleet, Resources},
+        summary,
+    },
+    workload::template::template_of,
+};
+use api::{
+    Timestamp,
+    plan::{JobPlan, Placement, RolloutState, Waiting, Wanted},
+    spec::{JobSpec, Strategy},
+};
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// Instances named in one note before the rest is only counted.
+const MAX_LISTED_INSTANCES: usize = 12;
+
+/// Everything the placing of one job looks at and changes.
+struct Placer<'w, 'f> {
+    view: &'w ClusterView<'f>,
+    fleet: &'w mut Fleet<'f>,
+    groups: &'w mut Groups,
+    request: Request<'w>,
+    slot_counts: SlotCounts,
+    search: Search,
+    /// The instances of the slots in need.
+    existing: HashMap<u32, Vec<ExistingInstance>>,
+    /// Instances were leaving already when this look began: their room is about to be free.
+    capacity_pending: bool,
+    /// Slots that left a lost server.
+    rescheduled: HashSet<u32>,
+    /// Placements that are gone at once, by position.
+    gone: HashSet<usize>,
+    placed: Vec<(u32, usize, Cause)>,
+    /// Slots that count as under way already, for their old instances are leaving.
+    in_progress: HashSet<u32>,
+    /// Slots brought under way in this look, and those of them that were not just outdated.
+    started: u32,
+    others_started: Option<u32>,
+}
+
+/// An instance of a slot in need.
+#[derive(Clone, Copy)]
+struct ExistingInstance {
+    /// Where it stands in the plan.
+    at: usize,
+    /// Where it runs.
+    server: usize,
+}
+
+/// Finds places. True when an upgrade failed for want of room, so that the draft has to be settled once more.
+pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut Fleet<'f>, groups: &mut Groups) -> bool {
+    let mut needs = std::mem::take(&mut draft.needs);
+    if needs.is_empty() {
+        return false;
+    }
+    needs.sort_by_key(|need| need.cause == Cause::Outdated);
+    groups.choose_anchor(view, fleet, draft.spec);
+    let request = scheduling_request(view, groups, draft.spec, draft.target);
+    let counts = count_slots(view, Job { spec: draft.spec, plan: &draft.plan });
+    draft.plan.placements.reserve(needs.len());
+    let search = Search::new(fleet, &request, &counts);
+    let mut work = Placer {
+        view,
+        fleet,
+        groups,
+        request,
+        slot_counts: counts,
+        search,
+        existing: existing_instances(view, &draft.plan, &needs),
+        capacity_pending: draft.plan.placements.iter().any(|placement| placement.wanted != Wanted::Run),
+        rescheduled: HashSet::new(),
+        gone: HashSet::new(),
+        placed: Vec::new(),
+        in_progress: draft.terminating_slots(),
+        started: 0,
+        others_started: None,
+    };
+    let failed = needs.into_iter().find_map(|need| work.place_slot(draft, need));
+    work.finish(draft);
+    if let Some(message) = failed {
+        draft.fail_rollout(message);
+        return true;
+    }
+    false
+}
+
+/// What a job asks of a server now.
+pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, spec: &'r JobSpec, target: u32) -> Request<'r> {
+    let template = template_of(spec, target).unwrap_or(&spec.template);
+    Request {
+        name: &spec.name,
+        resources: Resources::reserved_by(template),
+        volumes: crate::storage::locality::sources(view.state, template),
+        affinities: crate::storage::volume::affinities(view.state, template),
+        platforms: crate::schedule::platform::requirements(view.state, template),
+        rules: &spec.placement,
+        allowed: lease::intersect(allowed_servers(view, &spec.placement), lease::servers_with_networks(view, template)),
+        anchor: groups.anchor(spec.placement.group.as_ref()),
+        ports: &[],
+        address: None,
+        standalone: false,
+        stops_first: false,
+    }
+}
+
+/// Slots per server: of instances that shall run, and of those that will come back to their volumes.
+pub(crate) fn count_slots(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>) -> SlotCounts {
+    let mut counts = SlotCounts::default();
+    let mut seen = HashSet::new();
+    for placement in plan.placements.iter().filter(|placement| placement.wanted == Wanted::Run) {
+        if let Some(server) = view.index(&placement.server).filter(|server| seen.insert((placement.slot, *server))) {
+            counts.add(server);
+        }
+    }
+    for home in plan.homes.iter().filter(|home| home.slot <= spec.count) {
+        if let Some(server) = view.index(&home.server).filter(|server| seen.insert((home.slot, *server))) {
+            counts.add(server);
+        }
+    }
+    counts
+}
+
+fn existing_instances(view: &ClusterView<'_>, plan: &JobPlan, needs: &[Need]) -> HashMap<u32, Vec<ExistingInstance>> {
+    let mut own: HashMap<u32, Vec<ExistingInstance>> = needs.iter().map(|need| (need.slot, Vec::new())).collect();
+    for (at, placement) in plan.placements.iter().enumerate().filter(|(_, placement)| placement.wanted == Wanted::Run) {
+        if let (Some(own), Some(server)) = (own.get_mut(&placement.slot), view.index(&placement.server))
+            && view.observe(placement) != ObservedState::Lost
+        {
+            own.push(ExistingInstance { at, server });
+        }
+    }
+    own
+}
+
+impl Placer<'_, '_> {
+    fn context(&self) -> SchedulingContext<'_, '_> {
+        SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts }
+    }
+
+    /// Finds a place for one slot. Gives the reason when that fails an upgrade.
+    fn place_slot(&mut self, draft: &mut Draft<'_>, need: Need) -> Option<String> {
+        if need.cause == Cause::Outdated && !self.may_replace_outdated(draft) {
+            return None;
+        }
+        let current: Vec<usize> = self.existing.get(&need.slot).into_iter().flatten().map(|own| own.server).collect();
+        let taken = draft.servers_with_host_ports(self.view);
+        let mut avoid = match need.cause {
+            Cause::Failed => draft.failed_servers(need.slot).to_vec(),
+            Cause::Unhealthy => current.clone(),
+            _ => Vec::new(),
+        };
+        avoid.extend(&taken);
+        let homes = draft.homes(self.view, need.slot);
+        if (!homes.is_empty() || !taken.is_empty()) && current.is_empty() && draft.terminating_slots().contains(&need.slot) {
+            // Its predecessor is being stopped, and has its volumes or its server's ports until then.
+            return None;
+        }
+        // Nor does it get a second instance beside the one that uses them.
+        let busy = !homes.is_empty() && !current.is_empty();
+        let slot = Slot { current, avoid, homes };
+        let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
+        let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
+        match self.search.choose(view, &slot).filter(|server| !busy && is_free(server)) {
+            Some(server) => self.add_instance(draft, need, server, &slot),
+            None => match need.cause {
+                Cause::Outdated | Cause::Unhealthy => return self.handle_no_capacity(draft, &need, &slot),
+                // One that has to move and be upgraded as well holds up the upgrade.
+                Cause::Moved(_) if self.is_outdated(draft, need.slot) => return self.handle_no_capacity(draft, &need, &slot),
+                Cause::Moved(_) => {}
+                _ => draft.unplaced.push(need.slot),
+            },
+        }
+        None
+    }
+
+    /// Slots that have no instance come first. Once they answer, an upgrade goes on with those that do.
+    fn may_replace_outdated(&mut self, draft: &Draft<'_>) -> bool {
+        let others = *self.others_started.get_or_insert(self.started);
+        let running = draft.plan.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Running);
+        self.started < draft.batch && !((running || draft.replaces_per_server()) && others > 0)
+    }
+
+    fn add_instance(&mut self, draft: &mut Draft<'_>, need: Need, server: usize, slot: &Slot) {
+        let reason = self.reason(server, slot, &need.cause);
+        // The filters leave no server without a free address.
+        let Some((id, address)) = self.fleet.allocate(server, None) else { return draft.unplaced.push(need.slot) };
+        let placement = Placement {
+            id,
+            slot: need.slot,
+            server: self.view.servers[server].spec.name.clone(),
+            address,
+            revision: draft.target,
+            wanted: Wanted::Run,
+            placed: self.view.now.max(draft.spec.created),
+            reason,
+            leases: Vec::new(),
+        };
+        self.fleet.add_placement(server, &placement, self.request.resources);
+        self.fleet.anti_affinity.add(draft.name, server);
+        draft.plan.placements.push(placement);
+        draft.started += 1;
+        let counted = matches!(need.cause, Cause::New | Cause::Failed) && self.in_progress.contains(&need.slot);
+        self.started += u32::from(!counted);
+        if !slot.is_counted(server) {
+            self.slot_counts.add(server);
+        }
+        let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
+        self.search.record_placement(view, server);
+        self.anchor_group(server);
+        self.record_cause(draft, &need);
+        self.placed.push((need.slot, server, need.cause));
+    }
+
+    /// The rest of the group goes where its first instance went.
+    fn anchor_group(&mut self, server: usize) {
+        if self.request.rules.group.is_some() && self.request.anchor.is_none() {
+            self.groups.record_placement(self.request.rules.group.as_ref(), server);
+            self.request.anchor = Some(server);
+            self.search = Search::new(self.fleet, &self.request, &self.slot_counts);
+        }
+    }
+
+    fn record_cause(&mut self, draft: &mut Draft<'_>, need: &Need) {
+        match need.cause {
+            Cause::Lost(_) => {
+                self.rescheduled.insert(need.slot);
+            }
+            Cause::Unhealthy => draft.count_failure(need.slot, self.view.now),
+            Cause::Outdated => draft.mark_batch(self.view.now),
+            _ => {}
+        }
+    }
+
+    fn reason(&self, server: usize, slot: &Slot, cause: &Cause) -> String {
+        let host = &self.fleet.hosts[server];
+        let choice = match (self.request.anchor, self.request.strategy()) {
+            (Some(_), _) => "its group is there".to_owned(),
+            (None, Strategy::Resource) => format!("largest free share, {} %", host.free_share() / 10_000),
+            (None, Strategy::Spread) => format!("fewest of the job, {}", self.context().other_slots_on(server, slot)),
+            (None, Strategy::Binpack) if host.instances == 0 => "none in use has room, the largest empty one".to_owned(),
+            (None, Strategy::Binpack) => "fullest with room".to_owned(),
+        };
+        match describe_cause(cause) {
+            None => choice,
+            Some(cause) => format!("{cause}; {choice}"),
+        }
+    }
+
+    /// No second instance fits beside the old one. If one fits once the old one is gone, the old one goes first.
+    fn handle_no_capacity(&mut self, draft: &mut Draft<'_>, need: &Need, slot: &Slot) -> Option<String> {
+        let outdated = need.cause != Cause::Unhealthy;
+        if outdated && self.capacity_pending && slot.homes.is_empty() {
+            return None;
+        }
+        let own = self.existing.get(&need.slot).into_iter().flatten();
+        let own: Vec<ExistingInstance> = own.copied().filter(|own| !self.gone.contains(&own.at)).collect();
+        match own.into_iter().find(|own| self.fits_as_replacement(draft, *own, slot)) {
+            Some(own) => {
+                let conflict = Conflict::for_slot(draft, slot);
+                self.stop_first(draft, need, own, conflict);
+            }
+            None if outdated => return self.wait_for_capacity(draft, slot, need),
+            None => {}
+        }
+        None
+    }
+
+    fn is_outdated(&self, draft: &Draft<'_>, slot: u32) -> bool {
+        let own = self.existing.get(&slot).into_iter().flatten();
+        own.copied().any(|own| draft.plan.placements[own.at].revision != draft.target)
+    }
+
+    fn fits_as_replacement(&mut self, draft: &Draft<'_>, ExistingInstance { at, server }: ExistingInstance, slot: &Slot) -> bool {
+        let room = template_of(draft.spec, draft.plan.placements[at].revision)
+            .map_or(Resources::default(), |old| Resources::reserved_by(old));
+        let host = &mut self.fleet.hosts[server];
+        let reserved = host.reserved;
+        host.reserved = reserved.minus(room);
+        self.request.stops_first = true;
+        let fits = fit(self.context(), server, slot).is_ok();
+        self.request.stops_first = false;
+        self.fleet.hosts[server].reserved = reserved;
+        fits
+    }
+
+    /// Retires the old instance of a slot before its replacement is placed.
+    fn stop_first(
+        &mut self,
+        draft: &mut Draft<'_>,
+        need: &Need,
+        ExistingInstance { at, server }: ExistingInstance,
+        conflict: Conflict,
+    ) {
+        let data = conflict == Conflict::Data;
+        let drains = !data || draft.drains_before_stop(self.view, &draft.plan.placements[at]);
+        let placement = &mut draft.plan.placements[at];
+        match self.view.retire(placement).map(|wanted| if drains { wanted } else { Wanted::Stop }) {
+            Some(wanted) => placement.wanted = wanted,
+            None => {
+                self.gone.insert(at);
+            }
+        }
+        if !data {
+            self.slot_counts.remove(server);
+        }
+        draft.started += 1;
+        self.started += 1;
+        draft.notes.push(format!("{}/{}: {}, so the old one stops first", draft.name, need.slot, conflict.reason()));
+        if need.cause != Cause::Unhealthy {
+            draft.mark_batch(self.view.now);
+            if conflict == Conflict::Capacity {
+                draft.unplaced.push(need.slot);
+            }
+            return;
+        }
+        draft.count_failure(need.slot, self.view.now);
+        draft.plan.waiting.extend(draft.plan.failures.iter().find(|failures| failures.slot == need.slot).map(backoff_status));
+        let due = draft.plan.failures.iter().find(|failures| failures.slot == need.slot).map(super::retry_at);
+        if let Some(due) = due {
+            draft.wake_at(due);
+        }
+    }
+
+    /// There is no room for the new revision at all. An upgrade that finds none in time has failed.
+    fn wait_for_capacity(&mut self, draft: &mut Draft<'_>, slot: &Slot, need: &Need) -> Option<String> {
+        let due = draft.capacity_deadline()?;
+        if self.view.now < due {
+            draft.wake_at(due);
+            return None;
+        }
+        let why = summary(&explain(self.context(), slot).reasons);
+        Some(format!("{}/{}: no room for revision {}: {why}", draft.name, need.slot, draft.target))
+    }
+
+    fn finish(self, draft: &mut Draft<'_>) {
+        let mut at = 0;
+        draft.plan.placements.retain(|placement| {
+            let gone = self.gone.contains(&at);
+            at += 1;
+            let moved = self.rescheduled.contains(&placement.slot) && self.view.observe(placement) == ObservedState::Lost;
+            !gone && !moved
+        });
+        draft.notes.extend(notes(draft, self.view, self.placed));
+    }
+}
+
+impl Draft<'_> {
+    fn mark_batch(&mut self, now: Timestamp) {
+        let now = now.max(self.spec.created);
+        if let Some(rollout) = self.plan.rollout.as_mut().filter(|rollout| rollout.state == RolloutState::Running) {
+            rollout.last_batch = now;
+        }
+    }
+
+    /// Until when an upgrade looks for room.
+    fn capacity_deadline(&self) -> Option<Timestamp> {
+        let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
+        Some(rollout.last_batch.after(self.spec.update.interval).after(self.spec.template.healthy_deadline))
+    }
+}
+
+/// What a placement replaces, when it does.
+fn describe_cause(cause: &Cause) -> Option<String> {
+    match cause {
+        Cause::New | Cause::Outdated => None,
+        Cause::Failed => Some("the one before failed".to_owned()),
+        Cause::Lost(server) => Some(format!("{server} lost")),
+        Cause::Unhealthy => Some("the one before is unhealthy".to_owned()),
+        Cause::Moved(server) => Some(format!("moved from {server}")),
+    }
+}
+
+/// `web/2 → s1, web/5 → s3: s2 lost`, a line per cause.
+fn notes(draft: &Draft<'_>, view: &ClusterView<'_>, placed: Vec<(u32, usize, Cause)>) -> Vec<String> {
+    let mut causes: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
+    let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
+    for (slot, server, cause) in placed {
+        let cause = describe_cause(&cause);
+        *counts.entry(cause.clone()).or_default() += 1;
+        let named = causes.entry(cause).or_default();
+        if named.len() < MAX_LISTED_INSTANCES {
+            named.push(format!("{}/{slot} → {}", draft.name, view.servers[server].spec.name));
+        }
+    }
+    let line = |(cause, named): (Option<String>, Vec<String>)| {
+        let more = counts.get(&cause).map_or(0, |count| count - named.len());
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
+        format!("{}{more}{cause}", named.join(", "))
+    };
+    causes.into_iter().map(line).collect()
+}
+
+/// Says of the slots without a place why. Called when all placing is done, so that the figures are those the plan leaves.
+pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fleet: &Fleet<'_>, groups: &Groups) {
+    let mut common = None;
+    for slot in std::mem::take(&mut draft.unplaced) {
+        let job = Job { spec: draft.spec, plan: &draft.plan };
+        let why = |slot| explain_unplaced(PlacementInputs { view, fleet, groups }, job, slot).reasons;
+        let own = !draft.homes(view, slot).is_empty();
+        let reasons = if own { why(slot) } else { common.get_or_insert_with(|| why(0)).clone() };
+        draft.plan.waiting.push(Waiting { slot, reasons, after: None, paused: false });
+    }
+    draft.plan.waiting.sort_by_key(|waiting| waiting.slot);
+}
+
+/// Why no server takes another instance of a job, in this slot; in none that has run, when it is 0.
+pub(crate) fn explain_unplaced(
+    PlacementInputs { view, fleet, groups }: PlacementInputs<'_, '_>,
+    job: Job<'_>,
+    slot: u32,
+) -> PlacementFailure {
+    let target = crate::workload::template::effective_revision(job.spec, Some(job.plan));
+    let request = scheduling_request(view, groups, job.spec, target);
+    let counts = count_slots(view, job);
+    let slot = Slot { homes: homes(view, job, slot), ..Slot::default() };
+    explain(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot)
+}

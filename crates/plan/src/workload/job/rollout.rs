@@ -1,0 +1,263 @@
+//! Upgrades: begun, paced in batches, ended, and taken back when they fail.
+//!
+//! Many versions start well and break seconds later. So the first batch is watched for the whole monitor time while its
+//! predecessors go on beside it; only then do the others follow, each batch as soon as the one before is healthy, and in the end
+//! all of them are watched together. Whenever one that was healthy is not any more, the upgrade has failed.
+
+use super::{Cause, Draft, slot::UpgradePhase};
+use crate::{
+    planner::cluster_view::{ClusterView, ObservedState},
+    workload::template::template_of,
+};
+use api::{
+    Span, Timestamp,
+    cluster::server::Liveness,
+    plan::{JobPlan, Placement, Rollout, RolloutState, Wanted},
+    report::{InstanceReport, Phase},
+    spec::{JobSpec, PodTemplate},
+};
+
+/// Instances that an upgrade replaces at a time: as asked for, or a quarter of the job, at least one.
+fn batch_size(spec: &JobSpec) -> u32 {
+    spec.update.batch_size(spec.count)
+}
+
+/// Is there no upgrade to begin, and none under way?
+pub(super) fn is_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
+    match &plan.rollout {
+        None => spec.revision == 1,
+        Some(rollout) => {
+            let ended = matches!(rollout.state, RolloutState::Done | RolloutState::RolledBack);
+            ended && rollout.to == spec.revision && rollout.started >= spec.created
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Begins an upgrade when a newer revision is asked for. One under way is given up for it.
+    pub(super) fn start_rollout(&mut self, view: &ClusterView<'_>) {
+        let to = self.spec.revision;
+        if self.plan.rollout.as_ref().is_some_and(|rollout| rollout.to == to) {
+            return;
+        }
+        let running = || self.plan.placements.iter().filter(|placement| placement.wanted == Wanted::Run);
+        let to_replace = running().filter(|placement| placement.revision != to).map(|placement| placement.revision).max();
+        let from = match &self.plan.rollout {
+            Some(rollout) if rollout.state == RolloutState::Done => rollout.to,
+            Some(rollout) => rollout.from,
+            // A first start is not an upgrade.
+            None if to_replace.is_none() && to == 1 => return,
+            None => to_replace.unwrap_or(to.saturating_sub(1)),
+        };
+        let state = if to_replace.is_some() { RolloutState::Running } else { RolloutState::Done };
+        let now = view.now.max(self.spec.created);
+        let begun = Rollout { to, from, state, started: now, last_batch: now, healthy_since: None, proven: false, message: None };
+        self.plan.rollout = Some(begun);
+        self.plan.failures.clear();
+        self.notes.push(match state {
+            RolloutState::Running => format!("upgrade from revision {from} to {to} begun"),
+            _ => format!("revision {to} in force: no instance to replace"),
+        });
+    }
+
+    /// The revision that an upgrade which failed leaves behind.
+    pub(super) fn abandoned_revision(&self) -> Option<u32> {
+        let rollout = self.plan.rollout.as_ref()?;
+        let given_up = matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
+        (given_up && self.target != rollout.to).then_some(rollout.to)
+    }
+
+    /// Looks at the new instances: one that failed, does not serve in time, or no longer serves, fails the upgrade.
+    pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
+        let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
+        let new = |placement: &&Placement| {
+            let heard = view.server(&placement.server).is_some_and(|server| server.liveness == Liveness::Alive);
+            let counts = placement.revision == rollout.to && placement.slot <= self.spec.count;
+            placement.wanted == Wanted::Run && counts && heard
+        };
+        let youngest = self.plan.placements.iter().filter(new).map(|placement| placement.placed).max();
+        let mut wake: Option<Timestamp> = None;
+        let mut failure = None;
+        for placement in self.plan.placements.iter().filter(new) {
+            let observed = view.observe(placement);
+            if matches!(observed, ObservedState::Serving | ObservedState::Completed) {
+                continue;
+            }
+            let due = placement.placed.after(healthy_deadline(&self.spec.template));
+            let relapsed = rollout.healthy_since.is_some_and(|since| placement.placed < since) && has_regressed(view, placement);
+            if observed == ObservedState::Ended || relapsed || due <= view.now {
+                failure = Some(self.describe_failure(view, placement, observed, relapsed));
+                break;
+            }
+            wake = Some(wake.map_or(due, |at| at.min(due)));
+        }
+        match (failure, wake) {
+            (Some(message), _) => self.fail_rollout(message),
+            (None, Some(due)) => self.wake_at(due),
+            (None, None) => self.monitor_rollout(view.now, youngest),
+        }
+    }
+
+    /// Every new instance is healthy, the youngest of which was placed then. Once all have been for the monitor time, the new
+    /// revision is proven.
+    fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
+        let monitor = self.spec.update.monitor_time(&self.spec.template);
+        let Some(rollout) = self.plan.rollout.as_mut() else { return };
+        let Some(youngest) = youngest else {
+            rollout.healthy_since = None;
+            return;
+        };
+        // Those that came later have begun the time anew.
+        let since = rollout.healthy_since.filter(|since| *since > youngest).unwrap_or(now);
+        rollout.healthy_since = Some(since);
+        if since.after(monitor) <= now {
+            rollout.proven = true;
+        } else {
+            self.wake_at(since.after(monitor));
+        }
+    }
+
+    /// Is an upgrade under way, or taken back?
+    pub(super) fn is_upgrading(&self) -> bool {
+        let busy = |rollout: &Rollout| matches!(rollout.state, RolloutState::Running | RolloutState::RollingBack);
+        self.plan.rollout.as_ref().is_some_and(busy)
+    }
+
+    /// How far the upgrade under way is, if there is one.
+    pub(super) fn upgrade_phase(&self) -> UpgradePhase {
+        match &self.plan.rollout {
+            Some(rollout) if rollout.state == RolloutState::Running && rollout.proven => UpgradePhase::LaterBatches,
+            Some(rollout) if rollout.state == RolloutState::Running => UpgradePhase::FirstBatch,
+            _ => UpgradePhase::None,
+        }
+    }
+
+    /// Have all new instances been healthy for the monitor time, or are there none?
+    fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
+        let monitor = self.spec.update.monitor_time(&self.spec.template);
+        let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
+        since.is_none_or(|since| since.after(monitor) <= now)
+    }
+
+    fn rollout_target(&self) -> Option<u32> {
+        self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running).map(|rollout| rollout.to)
+    }
+
+    /// What went wrong with an instance: a sentence, then its last lines.
+    pub(super) fn describe_failure(
+        &self,
+        view: &ClusterView<'_>,
+        placement: &Placement,
+        observed: ObservedState,
+        relapsed: bool,
+    ) -> String {
+        let report = view.report(placement);
+        let late = match relapsed {
+            true => "healthy at first, and then no longer".to_owned(),
+            false => format!("not healthy after {}", healthy_deadline(&self.spec.template)),
+        };
+        let what = match (observed, report.and_then(failure_message)) {
+            (ObservedState::Ended, Some(said)) => said,
+            (ObservedState::Ended, None) => "its program ended".to_owned(),
+            (_, Some(said)) => format!("{late}: {said}"),
+            (_, None) => late,
+        };
+        let (name, slot, server) = (self.name, placement.slot, &placement.server);
+        let sentence = format!("{name}/{slot} on {server} at {}: {what}", placement.address);
+        let lines = report.into_iter().flat_map(|report| report.last_lines.iter().map(String::as_str));
+        std::iter::once(sentence.as_str()).chain(lines).collect::<Vec<_>>().join("\n")
+    }
+
+    /// The upgrade failed: the revision before is brought back.
+    pub(super) fn fail_rollout(&mut self, message: String) {
+        let Some(rollout) = &mut self.plan.rollout else { return };
+        let sentence = message.lines().next().unwrap_or_default();
+        self.notes.push(match template_of(self.spec, rollout.from) {
+            Some(_) => format!("upgrade to revision {} failed, going back to {}: {sentence}", rollout.to, rollout.from),
+            None => format!("upgrade to revision {} failed, and revision {} is forgotten: {sentence}", rollout.to, rollout.from),
+        });
+        rollout.state = RolloutState::RollingBack;
+        rollout.message = Some(message);
+        self.plan.failures.clear();
+    }
+
+    /// Lets through as many replacements as the batch allows.
+    pub(super) fn pace_rollout(&mut self, view: &ClusterView<'_>) {
+        self.slots.stopping_first = self.count_stopping_first();
+        let under_way = self.slots.starting + self.slots.stopping_first + self.slots.monitored;
+        self.batch = match self.rollout_target() {
+            Some(to) => self.next_batch(view, to, under_way),
+            None => batch_size(self.spec).saturating_sub(under_way),
+        };
+        self.order_by_server(view);
+        let mut left = self.batch;
+        self.needs.retain(|need| {
+            let outdated = need.cause == Cause::Outdated;
+            let lets = !outdated || left > 0;
+            left = left.saturating_sub(u32::from(outdated));
+            lets
+        });
+    }
+
+    /// Slots that have stopped their old instance before the new one can start.
+    fn count_stopping_first(&self) -> u32 {
+        if self.plan.rollout.is_none() {
+            return 0;
+        }
+        let leaving = self.terminating_slots();
+        let empty = self.needs.iter().filter(|need| need.cause == Cause::New && leaving.contains(&need.slot));
+        u32::try_from(empty.count()).unwrap_or(u32::MAX)
+    }
+
+    fn next_batch(&mut self, view: &ClusterView<'_>, to: u32, in_progress: u32) -> u32 {
+        let Some(rollout) = &self.plan.rollout else { return 0 };
+        if in_progress > 0 {
+            return 0;
+        }
+        let due = rollout.last_batch.after(self.spec.update.interval);
+        let first = !self.plan.placements.iter().any(|placement| placement.revision == to);
+        let waits = !first && view.now < due && self.needs.iter().any(|need| need.cause == Cause::Outdated);
+        if waits {
+            self.wake_at(due);
+            return 0;
+        }
+        batch_size(self.spec)
+    }
+
+    /// Ends the upgrade when nothing is left to do. Slots that no server has room for do not keep it.
+    pub fn finish_rollout(&mut self, now: Timestamp) {
+        let slots = &self.slots;
+        let busy = slots.starting + slots.stopping_first + slots.outdated + slots.unhealthy + slots.paused + self.started;
+        if busy > 0
+            || (slots.serving == 0 && self.spec.count > 0)
+            || (self.rollout_target().is_some() && !self.has_monitor_elapsed(now))
+        {
+            return;
+        }
+        let Some(rollout) = &mut self.plan.rollout else { return };
+        let (state, note) = match rollout.state {
+            RolloutState::Running => (RolloutState::Done, format!("upgrade to revision {} done", rollout.to)),
+            RolloutState::RollingBack => (RolloutState::RolledBack, format!("rolled back to revision {}", rollout.from)),
+            RolloutState::Done | RolloutState::RolledBack => return,
+        };
+        rollout.state = state;
+        self.notes.push(note);
+    }
+}
+
+/// How long a new instance may take to be healthy: the time that its image or its checks give it to start comes on top.
+fn healthy_deadline(template: &PodTemplate) -> Span {
+    Span(template.healthy_deadline.0.saturating_add(template.start_allowance().0))
+}
+
+/// Does an instance that was healthy fail now? One that somebody holds still does not, nor one whose server was restarted.
+fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
+    let ended = |report: &InstanceReport| report.phase != Phase::Frozen && report.exit_code.is_some();
+    view.observe(placement) == ObservedState::Unhealthy || view.report(placement).is_some_and(ended)
+}
+
+/// What an agent says about an instance that does not serve.
+fn failure_message(report: &InstanceReport) -> Option<String> {
+    let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
+    report.message.clone().or_else(|| exit.map(|code| format!("its program ended with exit code {code}")))
+}

@@ -1,0 +1,220 @@
+//! One slot: which of its instances stay, and whether it needs another.
+
+use super::{Cause, Draft, Groups, Need};
+use crate::{
+    planner::cluster_view::{ClusterView, ObservedState},
+    workload::template::is_completed,
+};
+use api::{
+    Name,
+    cluster::server::Liveness,
+    plan::{Placement, Wanted},
+    spec::JobSpec,
+};
+use std::collections::HashSet;
+
+/// An instance that shall run, on a server that is not lost.
+pub(super) struct LiveInstance {
+    /// Where in the plan.
+    pub at: usize,
+    pub observed: ObservedState,
+    /// Runs the revision it should.
+    pub current: bool,
+    /// Has to leave its server.
+    pub must_move: bool,
+}
+
+/// How an upgrade bears on a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UpgradePhase {
+    /// There is none under way.
+    None,
+    /// Its first batch is being watched: old instances stay beside new ones that are healthy.
+    FirstBatch,
+    /// Its first batch has proved itself.
+    LaterBatches,
+}
+
+/// How a slot stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SlotState {
+    /// As it should.
+    Ready,
+    /// Its new instance serves, and the old one stays until that has been watched for long enough.
+    Monitored,
+    /// Its instance is on its way.
+    Starting,
+    /// It has no instance.
+    Missing,
+    /// Its instance runs, but its checks fail.
+    Unhealthy,
+    /// Its instance has to leave its server.
+    MustMove,
+    /// Its instance runs another revision.
+    Outdated,
+}
+
+/// How a job's slots stand together.
+#[derive(Default)]
+pub(super) struct SlotSummary {
+    /// Slots as they should be.
+    pub serving: u32,
+    /// Slots whose instance is on its way.
+    pub starting: u32,
+    /// Slots whose new instance is being watched beside the old one.
+    pub monitored: u32,
+    /// Slots that stopped their old instance before there is room for the new one.
+    pub stopping_first: u32,
+    /// Slots that wait for the pause after a failure.
+    pub paused: u32,
+    /// Instances that stay for now but run another revision.
+    pub outdated: u32,
+    /// Slots that do not answer but should.
+    pub unhealthy: u32,
+}
+
+/// Judges one slot by its instances, oldest first. Gives those that stay, the one it is judged by first; the others are
+/// no longer wanted.
+pub(super) fn evaluate(live: &[LiveInstance], upgrade: UpgradePhase) -> (SlotState, Vec<&LiveInstance>) {
+    let newest = |fits: &dyn Fn(&LiveInstance) -> bool| live.iter().rev().find(|one| fits(one));
+    if let Some(good) = newest(&|one| one.current && !one.must_move && one.observed == ObservedState::Serving) {
+        return match newest(&|one| upgrade == UpgradePhase::FirstBatch && !one.current && one.observed == ObservedState::Serving)
+        {
+            Some(old) => (SlotState::Monitored, vec![good, old]),
+            None => (SlotState::Ready, vec![good]),
+        };
+    }
+    // In an upgrade, a new one has until its deadline to become healthy.
+    let patient = upgrade != UpgradePhase::None;
+    let on_its_way = |one: &LiveInstance| match one.observed {
+        ObservedState::Pending | ObservedState::Absent => true,
+        ObservedState::Unhealthy => patient,
+        _ => false,
+    };
+    if let Some(next) = newest(&|one| one.current && !one.must_move && on_its_way(one)) {
+        let serving = newest(&|one| one.at != next.at && one.observed == ObservedState::Serving);
+        let cover = serving.or_else(|| newest(&|one| one.at != next.at));
+        return (SlotState::Starting, std::iter::once(next).chain(cover).collect());
+    }
+    let Some(cover) = newest(&|one| one.observed == ObservedState::Serving).or(live.last()) else {
+        return (SlotState::Missing, Vec::new());
+    };
+    let verdict = match (cover.observed, cover.must_move) {
+        (ObservedState::Unhealthy, _) => SlotState::Unhealthy,
+        (_, true) => SlotState::MustMove,
+        (_, false) => SlotState::Outdated,
+    };
+    (verdict, vec![cover])
+}
+
+/// The slots of a job while they are judged.
+struct Evaluation<'a, 'f> {
+    view: &'a ClusterView<'f>,
+    groups: &'a Groups,
+    slots: SlotSummary,
+    /// Instances that stay, by position.
+    retained: HashSet<usize>,
+}
+
+impl Draft<'_> {
+    /// Judges every slot: retires what is not needed, and notes what is.
+    pub(super) fn evaluate_slots(&mut self, view: &ClusterView<'_>, groups: &Groups) -> SlotSummary {
+        let mut order: Vec<usize> = (0..self.plan.placements.len()).collect();
+        order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
+        order.sort_by_key(|at| (self.plan.placements[*at].slot, self.plan.placements[*at].id));
+        let mut judging = Evaluation { view, groups, slots: SlotSummary::default(), retained: HashSet::new() };
+        let mut rest = order.as_slice();
+        for slot in 1..=self.spec.count {
+            let length = rest.partition_point(|at| self.plan.placements[*at].slot <= slot);
+            let (own, others) = rest.split_at(length);
+            rest = others;
+            self.evaluate_slot(&mut judging, slot, own);
+        }
+        self.retire_others(view, &judging.retained);
+        judging.slots
+    }
+
+    fn evaluate_slot(&mut self, evaluation: &mut Evaluation<'_, '_>, slot: u32, own: &[usize]) {
+        let Evaluation { view, groups, slots, retained } = evaluation;
+        if is_completed(&self.plan, slot, self.target) {
+            slots.serving += 1;
+            return retained.extend(own.iter().copied().filter(|at| self.should_keep_completed(view, groups, *at)));
+        }
+        let lost = own.iter().copied().filter(|at| view.observe(&self.plan.placements[*at]) == ObservedState::Lost);
+        let lost: Vec<usize> = lost.collect();
+        let live: Vec<LiveInstance> =
+            own.iter().filter(|at| !lost.contains(at)).map(|at| self.live_instance(view, groups, *at)).collect();
+        let (verdict, kept) = evaluate(&live, self.upgrade_phase());
+        retained.extend(kept.iter().map(|one| one.at));
+        slots.outdated += u32::try_from(kept.iter().filter(|one| !one.current).count()).unwrap_or(u32::MAX);
+        slots.serving += u32::from(matches!(verdict, SlotState::Ready | SlotState::Monitored | SlotState::MustMove));
+        slots.monitored += u32::from(verdict == SlotState::Monitored);
+        slots.starting += u32::from(verdict == SlotState::Starting);
+        slots.unhealthy += u32::from(verdict == SlotState::Unhealthy);
+        let cause = match (verdict, kept.first()) {
+            (SlotState::Ready | SlotState::Monitored | SlotState::Starting, _) => return,
+            (SlotState::Unhealthy, _) => Cause::Unhealthy,
+            (SlotState::Outdated, _) => Cause::Outdated,
+            (SlotState::MustMove, Some(one)) => Cause::Moved(self.plan.placements[one.at].server.clone()),
+            (SlotState::MustMove | SlotState::Missing, _) => match lost.last() {
+                Some(at) => Cause::Lost(self.plan.placements[*at].server.clone()),
+                None => Cause::New,
+            },
+        };
+        if matches!(cause, Cause::Lost(_)) {
+            // Until there is another place, it stays planned where it may come back.
+            retained.extend(lost.last());
+        }
+        self.needs.push(Need { slot, cause });
+    }
+
+    /// Does an instance stay whose slot has done its work? For its logs, where it did it.
+    fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
+        let one = &self.plan.placements[at];
+        let there = matches!(view.observe(one), ObservedState::Completed | ObservedState::Lost);
+        one.revision == self.target && there && eviction_reason(view, groups, self.spec, one).is_none()
+    }
+
+    fn live_instance(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> LiveInstance {
+        let placement = &self.plan.placements[at];
+        LiveInstance {
+            at,
+            observed: view.observe(placement),
+            current: placement.revision == self.target,
+            must_move: eviction_reason(view, groups, self.spec, placement).is_some(),
+        }
+    }
+
+    fn retire_others(&mut self, view: &ClusterView<'_>, stay: &HashSet<usize>) {
+        let placements = std::mem::take(&mut self.plan.placements);
+        let kept = placements.into_iter().enumerate().filter_map(|(at, mut placement)| {
+            if placement.wanted == Wanted::Run && !stay.contains(&at) {
+                placement.wanted = view.retire(&placement)?;
+            }
+            Some(placement)
+        });
+        self.plan.placements = kept.collect();
+    }
+}
+
+/// Why an instance has to leave its server, if it has to. Nothing is decided about servers that are silent.
+pub(crate) fn eviction_reason(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, placement: &Placement) -> Option<String> {
+    let at = view.index(&placement.server)?;
+    let server = &view.servers[at];
+    let rules = &spec.placement;
+    if server.liveness != Liveness::Alive {
+        return None;
+    }
+    if server.spec.draining {
+        return Some(format!("{} is draining", placement.server));
+    }
+    if !rules.servers.is_empty() && !rules.servers.contains(&placement.server) {
+        return Some(format!("{} is not among the servers asked for", placement.server));
+    }
+    if let Some((key, value)) = rules.require.iter().find(|(key, value)| server.spec.labels.get(*key) != Some(*value)) {
+        return Some(format!("{} is without label {key}={value}", placement.server));
+    }
+    let anchor = groups.anchor(rules.group.as_ref()).filter(|anchor| *anchor != at)?;
+    let group = rules.group.as_ref().map_or("", Name::as_str);
+    Some(format!("group {group} is on {}", view.servers[anchor].spec.name))
+}

@@ -1,0 +1,103 @@
+//! Slots whose old instance must stop before the new one can start: why, in which order, and whether it drains.
+
+use super::{Cause, Draft};
+use crate::{
+    network::dns_names::is_routable,
+    planner::cluster_view::{ClusterView, ObservedState},
+    schedule::Slot,
+    workload::{template::template_of, withdrawal::has_frontend},
+};
+use api::{
+    Name,
+    plan::{Placement, Wanted},
+    spec::NetworkMode,
+};
+use std::collections::HashMap;
+
+/// What keeps a new instance from running beside the old one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Conflict {
+    /// Both would use the same volumes.
+    Data,
+    /// Both would listen on the same ports of their server.
+    HostPorts,
+    /// No server has room for both.
+    Capacity,
+}
+
+impl Conflict {
+    /// The conflict of a slot for which no second place was found.
+    pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
+        match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
+            (false, _) => Self::Data,
+            (true, true) => Self::HostPorts,
+            (true, false) => Self::Capacity,
+        }
+    }
+
+    /// The reason as events give it.
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Self::Data => "its volumes have one user at a time",
+            Self::HostPorts => "it holds ports of its server",
+            Self::Capacity => "no room for a second instance",
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Whether an upgrade or rollback is starting instances in their servers' own networks.
+    fn replaces_on_host_network(&self) -> bool {
+        self.is_upgrading() && template_of(self.spec, self.target).is_some_and(|template| template.network == NetworkMode::Host)
+    }
+
+    /// The servers on which a replacement would find its ports taken by another instance of the job.
+    pub(super) fn servers_with_host_ports(&self, view: &ClusterView<'_>) -> Vec<usize> {
+        if !self.replaces_on_host_network() {
+            return Vec::new();
+        }
+        self.plan.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
+    }
+
+    /// Whether an instance with data drains before it stops. One that gets no requests has nothing to finish. For a job's only instance,
+    /// such as a database with pooled connections, draining lengthens the outage, so it drains only behind a frontend.
+    pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
+        is_routable(view, placement) && (self.spec.count > 1 || has_frontend(view.state, self.spec, &self.plan))
+    }
+
+    /// Whether a batch waits for all other replacements, also in a rollback.
+    pub(super) fn replaces_per_server(&self) -> bool {
+        self.spec.update.parallel.is_none() && !self.plan.homes.is_empty()
+    }
+
+    /// Makes a job with data replace its instances server by server, beginning with the server of the lowest slot. Unless the job sets
+    /// its own batch size, a batch stays on one server, and waits until no other replacement is under way.
+    pub(super) fn order_by_server(&mut self, view: &ClusterView<'_>) {
+        let first = self.needs.iter().find(|need| need.cause == Cause::Outdated);
+        if first.is_none_or(|need| self.plan.homes.is_empty() && self.homes(view, need.slot).is_empty()) {
+            return;
+        }
+        let placements = &self.plan.placements;
+        let mut lowest_slots: HashMap<&Name, u32> = HashMap::new();
+        for placement in placements {
+            let lowest = lowest_slots.entry(&placement.server).or_insert(placement.slot);
+            *lowest = placement.slot.min(*lowest);
+        }
+        // A server is identified and ranked by its lowest slot.
+        let server_of = |placement: &Placement| lowest_slots.get(&placement.server).copied();
+        let servers: HashMap<u32, Option<u32>> = placements.iter().map(|one| (one.slot, server_of(one))).collect();
+        let server_of_slot = |slot: u32| servers.get(&slot).copied().flatten();
+        let mut outdated: Vec<_> = self.needs.extract_if(.., |need| need.cause == Cause::Outdated).collect();
+        outdated.sort_by_key(|need| server_of_slot(need.slot));
+        if self.replaces_per_server() {
+            let next = outdated.first().and_then(|need| server_of_slot(need.slot));
+            let is_starting = |one: &Placement| {
+                one.revision == self.target && matches!(view.observe(one), ObservedState::Pending | ObservedState::Absent)
+            };
+            let mut under_way = placements.iter().filter(|one| one.wanted != Wanted::Run || is_starting(one));
+            let is_busy = under_way.any(|one| one.slot <= self.spec.count);
+            outdated.retain(|need| !is_busy && server_of_slot(need.slot) == next);
+        }
+        self.needs.extend(outdated);
+    }
+}

@@ -1,0 +1,67 @@
+//! Files that containers are given: which nouns they are made of, and who is given what.
+
+use crate::{resource, workload::template::template_of};
+use api::{
+    ClusterState, Name,
+    assignment::{ProjectedContent, ProjectedText},
+    resource::{Kind, Record, Spec},
+    spec::{PodTemplate, Source},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+fn sources(template: &PodTemplate) -> impl Iterator<Item = &Source> {
+    template.containers.iter().flat_map(|container| &container.files).map(|file| &file.from)
+}
+
+fn text(record: &Record) -> Option<ProjectedText> {
+    match &record.spec {
+        Spec::Config(config) => Some(ProjectedText::Plain(Arc::clone(&config.text))),
+        Spec::Secret(secret) => secret.sealed.clone().map(ProjectedText::Sealed),
+        _ => None,
+    }
+}
+
+/// What the files of these templates are made of, as it is now.
+pub(crate) fn contents<'a>(
+    state: &ClusterState,
+    templates: impl Iterator<Item = &'a Arc<PodTemplate>>,
+) -> BTreeMap<String, ProjectedContent> {
+    let given = |source: &Source| {
+        if let Source::Rendered(key) = source {
+            return Some((key.clone(), state.rendered.get(key)?.clone()));
+        }
+        let (kind, name) = source.resource()?;
+        let record = state.records.get(kind, name)?;
+        Some((source.key()?, ProjectedContent { version: record.changed.0, text: text(record)? }))
+    };
+    templates.flat_map(|template| sources(template)).filter_map(given).collect()
+}
+
+/// The nouns that a template names.
+fn referenced_resources(template: &PodTemplate) -> impl Iterator<Item = (Kind, &Name)> {
+    let networks = template.attachments.iter().map(|attachment| (Kind::Network, &attachment.network));
+    sources(template).filter_map(Source::resource).chain(networks)
+}
+
+/// What a template names and is not there.
+pub fn missing_resource<'a>(state: &ClusterState, template: &'a PodTemplate) -> Option<(Kind, &'a Name)> {
+    referenced_resources(template).find(|(kind, name)| state.records.get(*kind, name).is_none())
+}
+
+/// Containers, jobs and rules that name this noun: with what they are to be, or with what still runs of them.
+pub fn resource_users(state: &ClusterState, kind: Kind, name: &Name) -> Vec<Name> {
+    let is_inside = |volume: &str| {
+        Kind::SHARED.contains(&kind)
+            && state.volumes.get(volume).is_some_and(|volume| volume.storage.source.as_ref() == Some(name))
+    };
+    let uses = |template: &PodTemplate| {
+        referenced_resources(template).any(|noun| noun == (kind, name)) || template.volumes().any(is_inside)
+    };
+    let lone = state.containers.iter().filter(|(_, spec)| uses(&spec.template)).map(|(user, _)| user);
+    let jobs = state.jobs.iter().filter(|(job, spec)| {
+        let placed = state.job_plans.get(*job).into_iter().flat_map(|plan| &plan.placements);
+        uses(&spec.template) || placed.into_iter().any(|one| template_of(spec, one.revision).is_some_and(|old| uses(old)))
+    });
+    let rules = resource::network::rule::involving(state, name).map(|(rule, _)| rule).filter(|_| kind == Kind::Network);
+    lone.chain(jobs.map(|(user, _)| user)).chain(rules).cloned().collect()
+}

@@ -1,0 +1,25 @@
+//! Instances of a job take turns when changed files restart them, so that the job keeps answering.
+
+use crate::workload::{Workload, projected_files};
+use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted, report::InstanceReport};
+use std::collections::BTreeSet;
+
+/// The instances that run on with their old files for now. As many restart at a time as in an upgrade.
+///
+/// Every slot that does not answer uses up a turn, so a change that breaks the first batch reaches no other instance.
+pub(crate) fn deferred_restarts(state: &ClusterState, workload: Workload<'_>) -> BTreeSet<InstanceId> {
+    let wanted = workload.placements().iter().filter(|one| one.wanted == Wanted::Run);
+    let alive = wanted.filter(|one| state.liveness(&one.server) == Liveness::Alive);
+    let reports = || alive.clone().filter_map(|one| Some((one.id, state.report_of(one)?)));
+    if reports().all(|(_, report)| report.started_with.is_empty()) {
+        return BTreeSet::new();
+    }
+    let now = projected_files::contents(state, [workload.template()].into_iter());
+    let is_stale = |report: &InstanceReport| {
+        report.started_with.iter().any(|(key, had)| now.get(key).is_some_and(|now| now.version != *had))
+    };
+    let well = reports().filter(|(_, report)| report.is_ready() || report.has_completed()).count();
+    let busy = (workload.count() as usize).saturating_sub(well);
+    let stale: BTreeSet<_> = reports().filter(|(_, report)| report.is_ready() && is_stale(report)).map(|(id, _)| id).collect();
+    stale.into_iter().skip((workload.batch_size() as usize).saturating_sub(busy)).collect()
+}

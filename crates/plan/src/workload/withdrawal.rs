@@ -1,0 +1,107 @@
+//! What a draining instance waits for before its agent may stop it. The manager does the waiting, and records the result in
+//! [`Snapshot::withdrawn`].
+
+use crate::{
+    network::dns_names::address,
+    resource::proxy::backends::{self, Resolver},
+    workload::template::template_of,
+};
+use api::{
+    ClusterState, InstanceId, Name, Span,
+    plan::{JobPlan, Placement, Wanted},
+    resource::Kind,
+    spec::JobSpec,
+};
+use std::{collections::BTreeSet, net::Ipv4Addr};
+
+/// The longest wait until all servers have applied the withdrawal from a frontend. With [`WATCHER_DELAY`] it fits into the default
+/// drain timeout.
+const FRONTEND_TIMEOUT: Span = Span::seconds(6);
+/// The same for a job without a frontend, which a stuck balancer of another job must not delay for long.
+const NAMES_TIMEOUT: Span = Span::seconds(1);
+/// A resolver may keep an answer of the cluster's DNS for a second. The rest is for the connection that follows.
+const DNS_DELAY: Span = Span::millis(1_250);
+/// Traefik applies a change of the catalog up to 2 s late, because it pauses for that long after each one. Nginx rounds the age of a DNS
+/// answer to whole seconds, so it also keeps one for up to 2 s.
+const WATCHER_DELAY: Span = Span::seconds(3);
+
+/// Instances of one job that have begun to drain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Withdrawal {
+    /// The instances.
+    pub instances: Vec<InstanceId>,
+    /// Their addresses.
+    pub addresses: BTreeSet<Ipv4Addr>,
+    /// The services that must no longer list these addresses.
+    pub services: Vec<Name>,
+    /// The longest wait until servers and discovery have applied the change.
+    pub timeout: Span,
+    /// The time after that in which clients may still use the addresses.
+    pub delay: Span,
+}
+
+/// The withdrawals of all draining instances that are not among the `known` ones.
+pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
+    let of_job = |(name, plan): (&Name, &std::sync::Arc<JobPlan>)| {
+        let draining: Vec<_> =
+            plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && !known.contains(&one.id)).collect();
+        let spec = state.jobs.get(name).filter(|_| !draining.is_empty())?;
+        let has_frontend = has_frontend(state, spec, plan);
+        // Such a slot is out of service until its old instance has stopped.
+        let stops_first = |old: &&Placement| {
+            let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
+            has_data
+                && old.slot <= spec.count
+                && !plan.placements.iter().any(|one| one.slot == old.slot && one.wanted == Wanted::Run)
+        };
+        let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && state.is_ready(one));
+        let delay = if !others_serve || !has_frontend && draining.iter().all(stops_first) {
+            Span::default()
+        } else if has_watchers(state, spec) {
+            WATCHER_DELAY
+        } else {
+            DNS_DELAY
+        };
+        Some(Withdrawal {
+            instances: draining.iter().map(|one| one.id).collect(),
+            addresses: draining.iter().filter_map(|one| address_of(state, spec, one)).collect(),
+            services: spec.offers.services.keys().cloned().collect(),
+            timeout: if has_frontend { FRONTEND_TIMEOUT } else { NAMES_TIMEOUT },
+            delay,
+        })
+    };
+    state.job_plans.iter().filter_map(of_job).collect()
+}
+
+fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {
+    address(state, template_of(spec, placement.revision)?, placement)
+}
+
+/// Whether more than its DNS name leads to a job: a site, a load balancer, a published port, a virtual address or a service.
+pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
+    if !spec.template.publish.is_empty() || spec.vip.is_some() || !spec.offers.services.is_empty() {
+        return true;
+    }
+    let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();
+    let resolver = Resolver::new(state);
+    // A backend has no members while the job's only instance drains, so its text is compared too.
+    backends::all(state).any(|backend| {
+        let mut addresses = resolver.members(&backend).into_iter().filter_map(|member| member.address());
+        may_name(&backend.to_string(), spec) || addresses.any(|at| own.contains(at.ip()))
+    })
+}
+
+/// Whether a balancer may follow the job by itself: through the catalog of an endpoint, or through DNS.
+fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
+    let is_in_catalog = !spec.offers.services.is_empty() && state.records.of_kind(Kind::Endpoint).next().is_some();
+    let resolver = Resolver::new(state);
+    let mut members = backends::all(state).flat_map(|backend| resolver.members(&backend));
+    is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.target, spec))
+}
+
+/// Whether a label of a backend, such as `web.internal:80` or `job:web=2`, is the job's name or one of its aliases. A false match costs only a longer drain.
+fn may_name(backend: &str, spec: &JobSpec) -> bool {
+    let template = &spec.template;
+    let aliases = template.naming.aliases.iter().chain(template.attachments.iter().flat_map(|network| &network.aliases));
+    aliases.chain([&spec.name]).any(|name| backend.split(['.', ':', '=']).any(|label| label == name.as_str()))
+}

@@ -1,0 +1,10 @@
+//! Creates an application container: its OCI configuration, devices, rlimits and first process.
+
+pub mod cdi;
+pub mod create;
+pub mod devices;
+pub mod init;
+pub mod launch;
+pub mod oci_spec;
+pub mod transient_errors;
+pub mod tuning;

@@ -1,0 +1,148 @@
+//! Looking at a pod without changing it: use of resources, logs, files, consoles.
+
+use crate::{
+    Error, Options, Result,
+    cgroup::CgroupLayout,
+    engine::shim_client,
+    paths::PodPaths,
+    record::read_json,
+    rootfs::{self, Rootfs},
+    security::idmap,
+    shim::control::{ConsoleInfo, Request, Response},
+};
+use api::{InstanceId, Name, report::InstanceStats};
+use driver::{
+    counters::{Meter, Reading},
+    image::{IdRange, Upper},
+    runtime::{Console, ContainerRun, Inspect, PodRun, PodUsage},
+};
+use std::{
+    os::fd::{AsFd as _, OwnedFd},
+    path::PathBuf,
+};
+
+/// [`Inspect`] for pods of both kinds.
+pub struct Inspector {
+    options: Options,
+    layout: CgroupLayout,
+}
+
+impl Inspector {
+    /// Looks where these options say.
+    pub fn new(options: Options) -> Result<Self> {
+        Ok(Self { options, layout: CgroupLayout::detect()? })
+    }
+
+    fn find(&self, id: InstanceId, container: Option<&Name>) -> Result<ContainerRun> {
+        let pod: PodRun = read_json(&PodPaths::new(&self.options, id).pod_file())?
+            .ok_or_else(|| Error::text(format!("instance {id} is not on this server")))?;
+        let wanted = |c: &ContainerRun| container.is_none_or(|name| c.name == *name);
+        pod.containers.into_iter().find(wanted).ok_or_else(|| Error::text(format!("instance {id} has no container of that name")))
+    }
+
+    /// A pod that was never started has no record of what was asked for.
+    fn upper(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>> {
+        let paths = PodPaths::new(&self.options, id);
+        if !paths.pod_file().exists() {
+            return Ok(None);
+        }
+        let container = self.find(id, container)?;
+        let path = paths.container(&container.name).upper();
+        let ids = container.user_namespace.then_some(IdRange { first: idmap::FIRST_HOST_ID, count: idmap::COUNT });
+        Ok(path.is_dir().then_some(Upper { path, ids }))
+    }
+
+    fn root(&self, id: InstanceId, container: Option<&Name>) -> Result<PathBuf> {
+        let paths = PodPaths::new(&self.options, id);
+        let _mounts = paths.lock_mounts()?;
+        let container = self.find(id, container)?;
+        let asked =
+            shim_client::connect(&paths.run).and_then(|connection| shim_client::send_request(connection, &Request::Status));
+        if let Ok((_, Response::Running(running))) = asked {
+            let pid = running.containers.iter().find(|c| c.name == container.name).and_then(|c| c.pid);
+            let pid = pid.ok_or_else(|| Error::Retryable(format!("container {} is just ending", container.name)))?;
+            return Ok(PathBuf::from(format!("/proc/{pid}/root")));
+        }
+        let view = paths.container(&container.name).view();
+        if !rootfs::mounts_below(&view).contains(&view) {
+            mount_stopped_root(&container, &paths)?;
+        }
+        Ok(view)
+    }
+
+    fn console(&self, id: InstanceId, container: Option<&Name>, whole: bool) -> Result<Console> {
+        let shim = shim_client::connect(&PodPaths::new(&self.options, id).run)?;
+        match shim_client::send_request(shim, &Request::Console { container: container.cloned(), whole })? {
+            (stream, Response::Opened(ConsoleInfo { terminal, input, logged })) => {
+                Ok(Console { stream, terminal, input, logged })
+            }
+            (_, Response::Refused(why)) => Err(Error::text(why)),
+            (_, other) => Err(Error::text(format!("the process that looks after the pod answered {other:?}"))),
+        }
+    }
+}
+
+fn not_running(id: InstanceId) -> driver::DriverError {
+    driver::DriverError::retryable(format!("instance {id} does not run on this server"))
+}
+
+/// Mounts a stopped container's root, on a thread of its own because that takes a working directory of its own.
+fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
+    std::thread::scope(|scope| {
+        let mounted = scope.spawn(|| {
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_FS).map_err(|e| Error::call("leave the working directory", e))?;
+            let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
+            let paths = paths.container(&container.name);
+            let userns = space.as_ref().map(OwnedFd::as_fd);
+            Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&paths.view())
+        });
+        mounted.join().unwrap_or_else(|_| Err(Error::text("the mounting thread panicked")))
+    })
+}
+
+impl Meter for Inspector {
+    fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
+        self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
+    }
+}
+
+impl Inspect for Inspector {
+    fn stats(&self, id: InstanceId) -> driver::Result<InstanceStats> {
+        let path = format!("{}/{id}", self.options.cgroup_parent);
+        let there = self.layout.hierarchy("pids").is_some_and(|root| root.join(&path).is_dir());
+        if !there {
+            return Err(not_running(id));
+        }
+        Ok(self.layout.stats(&path))
+    }
+
+    fn usage(&self, id: InstanceId) -> driver::Result<PodUsage> {
+        let used = self.layout.usage(&format!("{}/{id}", self.options.cgroup_parent));
+        // Of a cgroup that is gone all figures are 0, and of one with a program none is.
+        if used == PodUsage::default() { Err(not_running(id)) } else { Ok(used) }
+    }
+
+    fn oom_kills(&self, id: InstanceId) -> driver::Result<u64> {
+        Ok(self.layout.pod_oom_kills(&format!("{}/{id}", self.options.cgroup_parent)))
+    }
+
+    fn log_directory(&self, id: InstanceId) -> PathBuf {
+        PodPaths::new(&self.options, id).log
+    }
+
+    fn root_directory(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<PathBuf> {
+        Ok(self.root(id, container)?)
+    }
+
+    fn attach(&self, id: InstanceId, container: Option<&Name>, whole: bool) -> driver::Result<Console> {
+        Ok(self.console(id, container, whole)?)
+    }
+
+    fn writable_layer(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<Option<Upper>> {
+        Ok(self.upper(id, container)?)
+    }
+
+    fn root_host_id(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<u32> {
+        Ok(if self.find(id, container)?.user_namespace { idmap::FIRST_HOST_ID } else { 0 })
+    }
+}

@@ -1,0 +1,446 @@
+//! The agent's side of a pod's life, the same for both kinds: find the shim, start one, ask it, clean up behind it.
+
+pub mod exit_watcher;
+pub mod inspect;
+pub mod shim_client;
+
+use crate::{
+    Error, Options, Result,
+    cgroup::{CgroupLayout, limits},
+    container::cdi,
+    engine::{
+        exit_watcher::Watcher,
+        shim_client::{connect, read_start_message, send_request},
+    },
+    paths::{self, PodPaths},
+    record::{ExitRecord, Running, ShimTask, Started, kind_of, read_json, write_json},
+    rootfs,
+    security::protected_binary::ShimProgram,
+    shim::control::{Request, Response},
+    sys,
+};
+use api::{
+    InstanceId, Timestamp,
+    primitives::quantity::Span,
+    spec::{ContainerKind, Limits},
+};
+use base::sync::IgnorePoison as _;
+use driver::runtime::{PodChanged, PodRun, PodState, PodStatus};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fs,
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::net::UnixStream,
+    },
+    path::{Path, PathBuf},
+    process::Stdio,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// How long after the grace a pod may take to be gone, before we kill what is left ourselves.
+const KILL_SLACK: Duration = Duration::from_secs(10);
+/// A shim whose pod has ended leaves within so many milliseconds.
+const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
+/// What is said of a pod whose shim is there and silent.
+const SHIM_UNRESPONSIVE: &str = "the process that looks after the pod does not answer";
+
+/// Pods of one kind on this server.
+pub struct Engine {
+    inner: Arc<EngineState>,
+    changed: Arc<PodChanged>,
+    watcher: Watcher,
+}
+
+/// What the watching thread needs as well.
+struct EngineState {
+    options: Options,
+    kind: ContainerKind,
+    layout: CgroupLayout,
+    program: ShimProgram,
+    /// One change of a pod at a time.
+    locks: Mutex<HashMap<InstanceId, Arc<Mutex<()>>>>,
+}
+
+impl Engine {
+    /// Makes directories, finds pods that run, and watches them.
+    pub fn new(options: Options, kind: ContainerKind, changed: PodChanged) -> Result<Self> {
+        for directory in [&options.run_dir, &options.state_dir, &options.log_dir] {
+            paths::create_private_dir(directory)?;
+        }
+        let program = ShimProgram::new(&options.shim)?;
+        let inner = Arc::new(EngineState { options, kind, layout: CgroupLayout::detect()?, program, locks: Mutex::default() });
+        let watching = Arc::clone(&inner);
+        let changed = Arc::new(changed);
+        let notify = Arc::clone(&changed);
+        let name = if kind == ContainerKind::App { "oci" } else { "lxc" };
+        let on_end = Box::new(move |id| {
+            watching.exit_status(id);
+            notify(id);
+        });
+        let engine = Self { inner, changed, watcher: Watcher::start(name, on_end)? };
+        engine.observe()?;
+        Ok(engine)
+    }
+
+    /// Where and how.
+    pub fn options(&self) -> &Options {
+        &self.inner.options
+    }
+
+    /// What shims are started with.
+    pub fn shim(&self) -> &ShimProgram {
+        &self.inner.program
+    }
+
+    /// Cgroups of this server.
+    pub fn shape(&self) -> &CgroupLayout {
+        &self.inner.layout
+    }
+
+    /// Every pod of this kind, from what is on disk and who answers. Watches those that run.
+    pub fn observe(&self) -> Result<Vec<PodStatus>> {
+        let directory = &self.inner.options.state_dir;
+        let ids = paths::ids_in(directory).map_err(|e| Error::io("list", directory, e))?;
+        let mut all = Vec::new();
+        for id in ids {
+            match read_json::<PodRun>(&self.inner.paths(id).pod_file()) {
+                Ok(Some(pod)) if kind_of(&pod) == self.inner.kind => all.push(self.status(id)),
+                Ok(_) => {}
+                // Its files are there but not what it was: the agent removes it or starts it anew.
+                Err(error) => all.push(stopped(id, Some(error.to_string()))),
+            }
+        }
+        Ok(all)
+    }
+
+    /// One pod, by asking its shim or reading its exit record.
+    pub fn status(&self, id: InstanceId) -> PodStatus {
+        match self.inner.request(id, &Request::Status) {
+            Ok((connection, Response::Running(running))) => {
+                if !self.watcher.has(id) {
+                    self.watcher.add(id, connection.into());
+                }
+                self.inner.status_of(id, &running)
+            }
+            // A shim that waits for a disk is slow to answer; its pod runs all the same.
+            _ if self.inner.connect(id).is_ok() => {
+                let message = Some(SHIM_UNRESPONSIVE.to_owned());
+                PodStatus { state: PodState::Running, ..stopped(id, message) }
+            }
+            _ => self.inner.exit_status(id),
+        }
+    }
+
+    /// Makes the pod run.
+    pub fn ensure(&self, pod: &PodRun) -> Result<PodStatus> {
+        let lock = self.inner.lock(pod.id);
+        let _held = lock.lock().ignore_poison();
+        if self.inner.connect(pod.id).is_ok() {
+            return Ok(self.status(pod.id));
+        }
+        let _mounts = self.inner.paths(pod.id).lock_mounts()?;
+        self.inner.clean(pod.id)?;
+        let pod = &*cdi::with_devices(pod)?;
+        let paths = self.inner.save_pod(pod)?;
+        match fs::remove_file(paths.exit_file()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("remove", &paths.exit_file(), error));
+            }
+            _ => {}
+        }
+        let task = ShimTask { pod: pod.clone(), paths: paths.clone(), cgroup_parent: self.inner.options.cgroup_parent.clone() };
+        write_json(&paths.task_file(), &task)?;
+        let running = self.inner.start_shim(&paths.run)?;
+        // A pod that has ended already is reported from its record.
+        match self.inner.connect(pod.id) {
+            // Only who has asked hears that others have begun.
+            Ok(_) if running.is_waiting() => Ok(self.status(pod.id)),
+            Ok(connection) => {
+                self.watcher.add(pod.id, connection.into());
+                Ok(self.inner.status_of(pod.id, &running))
+            }
+            Err(_) => {
+                (self.changed)(pod.id);
+                Ok(self.inner.exit_status_locked(pod.id))
+            }
+        }
+    }
+
+    /// Gives a pod that never ran its directories and its record; whoever looks at its files mounts them.
+    pub fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
+        let lock = self.inner.lock(pod.id);
+        let held = lock.lock().ignore_poison();
+        if !self.inner.paths(pod.id).pod_file().exists() {
+            self.inner.save_pod(pod)?;
+        }
+        drop(held);
+        Ok(self.status(pod.id))
+    }
+
+    /// The pod as it was last started or prepared.
+    pub fn last_run(&self, id: InstanceId) -> Option<PodRun> {
+        read_json(&self.inner.paths(id).pod_file()).ok().flatten()
+    }
+
+    /// What a container keeps between runs. Everything else is made at each start.
+    pub fn persistent_files(&self, id: InstanceId, container: &api::Name) -> Vec<(&'static str, PathBuf)> {
+        let paths = self.inner.paths(id).container(container);
+        vec![("writable layer", paths.upper()), ("host name", paths.last_hostname())]
+    }
+
+    /// Stops the pod and waits until it is gone.
+    pub fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus> {
+        let lock = self.inner.lock(id);
+        let _held = lock.lock().ignore_poison();
+        self.inner.stop(id, grace)?;
+        Ok(self.inner.exit_status_locked(id))
+    }
+
+    /// Removes all of the pod.
+    pub fn remove(&self, id: InstanceId) -> Result<()> {
+        let lock = self.inner.lock(id);
+        let held = lock.lock().ignore_poison();
+        self.inner.stop(id, Span(0))?;
+        let paths = self.inner.paths(id);
+        let _mounts = paths.lock_mounts()?;
+        self.inner.clean(id)?;
+        for directory in [&paths.run, &paths.state, &paths.log] {
+            match fs::remove_dir_all(directory) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("remove", directory, error)),
+                _ => {}
+            }
+        }
+        drop(held);
+        self.inner.locks.lock().ignore_poison().remove(&id);
+        Ok(())
+    }
+
+    /// Holds the pod still, or lets it go on.
+    pub fn freeze(&self, id: InstanceId, frozen: bool) -> Result<()> {
+        self.running_pod(id)?;
+        self.inner.layout.freeze(&self.inner.cgroup(id), frozen)
+    }
+
+    /// Holds containers of a pod that runs to other limits, and remembers them.
+    pub fn update_limits(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
+        let lock = self.inner.lock(id);
+        let _held = lock.lock().ignore_poison();
+        let (mut pod, _) = self.running_pod(id)?;
+        for container in &mut pod.containers {
+            let Some((_, new)) = limits.iter().find(|(name, _)| *name == container.name) else { continue };
+            limits::apply(&self.inner.layout, &format!("{}/{}", self.inner.cgroup(id), container.name), new)?;
+            container.limits = new.clone();
+        }
+        write_json(&self.inner.paths(id).pod_file(), &pod)
+    }
+
+    /// Lets those begin that wait until this container is healthy.
+    pub fn mark_healthy(&self, id: InstanceId, healthy: &api::Name) -> Result<PodStatus> {
+        match self.inner.request(id, &Request::Healthy(healthy.clone()))? {
+            (_, Response::Running(running)) => Ok(self.inner.status_of(id, &running)),
+            _ => Err(not_running(id)),
+        }
+    }
+
+    /// Signals the main process of a container, or of each.
+    pub fn signal(&self, id: InstanceId, container: Option<&api::Name>, signal: i32) -> Result<()> {
+        let request = container.map_or(Request::Signal(signal), |container| Request::SignalOne(container.clone(), signal));
+        match self.inner.request(id, &request) {
+            Ok((_, Response::Refused(why))) => Err(Error::text(why)),
+            Ok(_) => Ok(()),
+            // Its program has ended by itself, and its shim with it.
+            Err(_) if self.inner.connect(id).is_err() => Err(not_running(id)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The pod as asked for and as it runs, or a sentence saying that it does not.
+    pub fn running_pod(&self, id: InstanceId) -> Result<(PodRun, Running)> {
+        let pod = read_json::<PodRun>(&self.inner.paths(id).pod_file())?;
+        match (pod, self.inner.request(id, &Request::Status)) {
+            (Some(pod), Ok((_, Response::Running(running)))) => Ok((pod, running)),
+            (Some(_), Err(_)) if self.inner.connect(id).is_ok() => Err(Error::Retryable(SHIM_UNRESPONSIVE.to_owned())),
+            _ => Err(not_running(id)),
+        }
+    }
+}
+
+impl EngineState {
+    fn paths(&self, id: InstanceId) -> PodPaths {
+        PodPaths::new(&self.options, id)
+    }
+
+    /// Writes down what was asked for, where the rest of the pod will be.
+    fn save_pod(&self, pod: &PodRun) -> Result<PodPaths> {
+        let paths = self.paths(pod.id);
+        for directory in [&paths.run, &paths.state, &paths.log] {
+            paths::create_private_dir(directory)?;
+        }
+        write_json(&paths.pod_file(), pod)?;
+        Ok(paths)
+    }
+
+    fn cgroup(&self, id: InstanceId) -> String {
+        format!("{}/{id}", self.options.cgroup_parent)
+    }
+
+    fn lock(&self, id: InstanceId) -> Arc<Mutex<()>> {
+        Arc::clone(self.locks.lock().ignore_poison().entry(id).or_default())
+    }
+
+    /// Connects to the pod's shim. Fails if and only if there is none.
+    fn connect(&self, id: InstanceId) -> Result<UnixStream> {
+        connect(&self.paths(id).run)
+    }
+
+    fn request(&self, id: InstanceId, request: &Request) -> Result<(UnixStream, Response)> {
+        send_request(self.connect(id)?, request)
+    }
+
+    fn status_of(&self, id: InstanceId, running: &Running) -> PodStatus {
+        let frozen = self.layout.is_frozen(&self.cgroup(id));
+        PodStatus {
+            id,
+            state: if frozen { PodState::Frozen } else { PodState::Running },
+            turns: running.containers.iter().filter_map(|c| Some((c.name.clone(), c.turn.clone()?))).collect(),
+            pid: running.containers.first().and_then(|c| c.pid).and_then(|pid| u32::try_from(pid).ok()),
+            started: Some(running.started),
+            exit_code: None,
+            message: None,
+        }
+    }
+
+    /// What a pod without a shim is: ended, by its record. While somebody changes the pod, only what the record says.
+    fn exit_status(&self, id: InstanceId) -> PodStatus {
+        // One that was removed has no lock any more, and gets none for the news that its shim has ended.
+        if !self.paths(id).state.exists() {
+            return stopped(id, None);
+        }
+        let lock = self.lock(id);
+        match lock.try_lock() {
+            Ok(_held) => self.exit_status_locked(id),
+            Err(_) => self.status_from_record(id, self.record(id)),
+        }
+    }
+
+    /// As [`Inner::ended`], and the caller is the one who changes the pod. Without a record the shim was killed: then the
+    /// rest is.
+    fn exit_status_locked(&self, id: InstanceId) -> PodStatus {
+        // Only a pod that was started, and whose shim is really gone, can have lost its record.
+        let lost = self.record(id).is_none() && self.paths(id).task_file().exists() && self.connect(id).is_err();
+        self.status_from_record(id, if lost { self.recover_killed_shim(id) } else { self.record(id) })
+    }
+
+    fn record(&self, id: InstanceId) -> Option<ExitRecord> {
+        read_json(&self.paths(id).exit_file()).ok().flatten()
+    }
+
+    fn status_from_record(&self, id: InstanceId, record: Option<ExitRecord>) -> PodStatus {
+        let Some(record) = record else { return stopped(id, None) };
+        PodStatus {
+            id,
+            state: PodState::Stopped,
+            turns: BTreeMap::new(),
+            pid: None,
+            started: record.started,
+            exit_code: Some(record.exit_code),
+            message: record.message,
+        }
+    }
+
+    /// The shim was killed: kill what it left, and write the record it could not write.
+    fn recover_killed_shim(&self, id: InstanceId) -> Option<ExitRecord> {
+        let path = self.cgroup(id);
+        if let Err(error) = self.layout.kill(&path).and_then(|()| self.layout.remove(&path)) {
+            tracing::warn!(%id, %error, "could not clean up behind a shim");
+        }
+        // A pod that its lease has ended has no exit code, as after a power cut. It starts again whatever its restart policy.
+        let task = self.paths(id).task_file();
+        if read_json::<ShimTask>(&task).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
+            let _ = fs::remove_file(task);
+            return self.record(id);
+        }
+        let record = ExitRecord {
+            started: None,
+            ended: Timestamp(base::env::now_millis()),
+            exit_code: 128 + libc::SIGKILL,
+            message: Some("the process that looks after the pod was killed from outside, so the pod was stopped".to_owned()),
+        };
+        // The shim, in its last moment, may have been quicker: the first record stays.
+        if let Some(first) = self.record(id) {
+            return Some(first);
+        }
+        if let Err(error) = record.write(&self.paths(id).exit_file()) {
+            tracing::warn!(%id, %error, "how a pod ended is not written down");
+        }
+        Some(record)
+    }
+
+    /// Runs a shim and waits for its first word.
+    fn start_shim(&self, run: &Path) -> Result<Running> {
+        let mut shim = self.program.spawn(|shim| {
+            shim.arg(run).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        })?;
+        let out: Option<OwnedFd> = shim.child.stdout.take().map(Into::into);
+        let word = out.map_or_else(|| Err(Error::text("the shim has no output")), |out| read_start_message(&out));
+        let _ = shim.child.wait();
+        match word? {
+            Started::Running(running) => Ok(running),
+            Started::Failed(refusal) if refusal.passes => Err(Error::Retryable(refusal.message)),
+            Started::Failed(refusal) => Err(Error::StartFailed(refusal)),
+        }
+    }
+
+    /// Makes sure that nothing of the pod runs.
+    fn stop(&self, id: InstanceId, grace: Span) -> Result<()> {
+        let Ok(connection) = self.connect(id) else {
+            // Nothing to ask; but something may be left of a shim that was killed.
+            return self.layout.kill(&self.cgroup(id));
+        };
+        let shim = getsockopt(&connection, PeerCredentials).map(|c| c.pid()).map_err(|e| Error::call("find the shim", e))?;
+        let process = sys::pidfd(shim);
+        let timeout = grace.duration() + KILL_SLACK;
+        let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        match send_request(connection, &Request::Stop(grace.0)) {
+            Ok((connection, _)) if sys::wait_readable(connection.as_fd(), millis)? => return Ok(()),
+            // The program has just ended by itself, and its shim with it, before it could answer.
+            Err(_)
+                if process.as_ref().map_or(Ok(true), |process| sys::wait_readable(process.as_fd(), SHIM_EXIT_TIMEOUT_MS))? =>
+            {
+                return self.layout.kill(&self.cgroup(id));
+            }
+            _ => {}
+        }
+        // Should never be: the shim neither ended nor killed, or is deaf. Do its work.
+        tracing::warn!(%id, "a shim did not stop its pod in time");
+        if let Ok(process) = process {
+            sys::pidfd_signal(process.as_fd(), libc::SIGKILL)?;
+        }
+        self.recover_killed_shim(id);
+        Ok(())
+    }
+
+    /// Removes what a run leaves: cgroups, mounts in our namespace, the run directory. Nothing of the pod runs.
+    fn clean(&self, id: InstanceId) -> Result<()> {
+        let path = self.cgroup(id);
+        self.layout.kill(&path)?;
+        self.layout.remove(&path)?;
+        let run = self.paths(id).run;
+        rootfs::unmount_below(&run)?;
+        match fs::remove_dir_all(&run) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io("remove", &run, error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn not_running(id: InstanceId) -> Error {
+    Error::text(format!("instance {id} does not run on this server"))
+}
+
+const fn stopped(id: InstanceId, message: Option<String>) -> PodStatus {
+    PodStatus { id, state: PodState::Stopped, turns: BTreeMap::new(), pid: None, started: None, exit_code: None, message }
+}

@@ -1,0 +1,120 @@
+//! The helper's side of commands in system containers: runs `lxc-attach` and finds the command that it has brought inside.
+
+mod icmp;
+
+use super::init::same_program;
+use crate::{
+    Error, Result,
+    container::{launch, tuning::Rlimits},
+    exec::{
+        command_cgroup::ExecCgroup,
+        monitor::{self, StartedCommand},
+        protocol::Attach,
+    },
+    security::protected_binary::Sealed,
+    sys::{self, procfs},
+};
+use icmp::Broker;
+use nix::{
+    fcntl::{FcntlArg, FdFlag, fcntl},
+    pty::openpty,
+    sys::wait::{Id, WaitPidFlag, WaitStatus, waitid},
+    unistd::Pid,
+};
+use std::{
+    os::{
+        fd::{AsRawFd as _, OwnedFd},
+        unix::process::CommandExt as _,
+    },
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+/// How often `lxc-attach` is looked at until its command is there, and how many times at most.
+const POLL: (Duration, u32) = (Duration::from_millis(1), 20_000);
+
+/// Variable with a number of its own for each command.
+const INVOCATION_ID_VAR: &str = "INVOCATION_ID";
+
+/// Starts `lxc-attach` with these streams, or a terminal, and waits until it has brought the command inside. A command that does
+/// not run as root also gets a [`Broker`], which the caller keeps until it is done with the command.
+pub fn start(
+    attach: &Attach,
+    streams: Vec<OwnedFd>,
+    terminal: Option<(u16, u16)>,
+    group: &ExecCgroup,
+) -> Result<(StartedCommand, Option<Broker>)> {
+    let program = Sealed::new(&attach.program);
+    let mut command = program.command();
+    command.args(&attach.arguments).current_dir("/").env_clear();
+    command.envs(attach.env.iter().filter_map(|entry| entry.split_once('=')));
+    // As systemd marks each start of a service (systemd.exec(5)): by this it is known what has left its parent before we see it.
+    let mark: String = base::env::random_bytes::<16>().iter().map(|byte| format!("{byte:02x}")).collect();
+    command.env(INVOCATION_ID_VAR, &mark);
+    let mut streams = streams.into_iter().map(Stdio::from);
+    let mut next = || streams.next().unwrap_or_else(Stdio::null);
+    command.stdin(next()).stdout(next()).stderr(next());
+    let ours = terminal.map(|(columns, rows)| with_terminal(&mut command, columns, rows)).transpose()?;
+    inherit_rlimits(&mut command, attach);
+    let spawned =
+        if attach.uid == 0 { command.spawn().map(|child| (child, None)) } else { icmp::spawn(&mut command, attach.first) };
+    let (child, broker) = spawned.map_err(|e| Error::io("run", &attach.program, e))?;
+    // What it holds of the command's streams.
+    drop(command);
+    let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no number"))?;
+    let main_pidfd = find_command(child)
+        .inspect(|main| group.adopt(*main, &format!("{INVOCATION_ID_VAR}={mark}")))
+        .and_then(|main| sys::pidfd(main).ok());
+    let (end, signal_target) = (sys::pidfd(child)?, main_pidfd.map_or_else(|| sys::pidfd(child), Ok)?);
+    Ok(((monitor::Command { child, signal_target, end: monitor::ExitSource::Child(end) }, ours), broker))
+}
+
+/// The command has the limits of the system's first process, if it was given any of its own.
+fn inherit_rlimits(command: &mut Command, attach: &Attach) {
+    if attach.tuning.ulimits.is_empty() {
+        return;
+    }
+    let limits = Rlimits::from_process(attach.first, &attach.tuning);
+    // SAFETY: a few system calls between fork and exec.
+    unsafe {
+        command.pre_exec(move || {
+            limits.apply();
+            Ok(())
+        });
+    }
+}
+
+/// The command that `lxc-attach` runs in the container; none when that has ended already.
+fn find_command(child: i32) -> Option<i32> {
+    for _ in 0..POLL.1 {
+        // Until it is the command, LXC moves it from one cgroup to another.
+        if let Some(main) = procfs::nested_children(child).into_iter().find(|main| !same_program(child, *main)) {
+            return Some(main);
+        }
+        let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+        if !matches!(waitid(Id::Pid(Pid::from_raw(child)), flags), Ok(WaitStatus::StillAlive)) {
+            return None;
+        }
+        std::thread::sleep(POLL.0);
+    }
+    None
+}
+
+/// Gives the command a terminal; we keep the controlling end.
+fn with_terminal(command: &mut Command, columns: u16, rows: u16) -> Result<OwnedFd> {
+    let pair = openpty(None, None).map_err(|e| Error::call("open a terminal", e))?;
+    // Held by anybody else, it would never hang up.
+    fcntl(&pair.master, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(|e| Error::call("keep the terminal", e))?;
+    launch::resize(pair.master.as_raw_fd(), columns, rows)?;
+    let copy = || pair.slave.try_clone().map_err(|e| Error::call("open a terminal", e));
+    command.stdin(copy()?).stdout(copy()?).stderr(copy()?);
+    // SAFETY: two system calls between fork and exec; standard input is the terminal by then.
+    unsafe {
+        command.pre_exec(|| {
+            libc::setsid();
+            libc::ioctl(0, libc::TIOCSCTTY, 0);
+            Ok(())
+        });
+    }
+    Ok(pair.master)
+}

@@ -1,0 +1,46 @@
+//! Mounts of a part of a volume. Containers write the volume, so the path is resolved inside it and mounted by its descriptor: no
+//! symbolic link leads out, even if it is swapped meanwhile.
+
+use crate::{Error, Result, paths::create_private_dir, record::write_file, sys};
+use driver::runtime::MountRun;
+use nix::{
+    fcntl::{AtFlags, OFlag},
+    sys::stat::{Mode, fstat, mkdirat},
+    unistd::fchownat,
+};
+use std::{
+    os::fd::{AsFd as _, AsRawFd as _, OwnedFd},
+    path::{Path, PathBuf},
+};
+
+/// Mounts each such part below a directory, and makes that the source. The caller has a private mount namespace.
+pub fn pin(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
+    for (number, mount) in mounts.iter_mut().enumerate() {
+        let Some(subpath) = mount.subpath.take() else { continue };
+        let found = open(&sys::open_directory(&mount.source)?, &subpath).map_err(|errno| {
+            Error::text(format!("cannot open {} inside the volume for {}: {}", subpath.display(), mount.target, errno.desc()))
+        })?;
+        let source = PathBuf::from(format!("/proc/self/fd/{}", found.as_raw_fd()));
+        mount.source = directory.join(number.to_string());
+        create_private_dir(directory)?;
+        if source.is_dir() {
+            create_private_dir(&mount.source)?
+        } else {
+            write_file(&mount.source, b"")?
+        }
+        sys::attach_mount(sys::clone_mount(&source, false)?.as_fd(), &mount.source)?;
+    }
+    Ok(())
+}
+
+/// A missing directory is created with the owner of its parent.
+fn open(volume: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
+    if let (Some(above), Some(name)) = (path.parent(), path.file_name()) {
+        let parent = open(volume, above)?;
+        let stat = fstat(&parent)?;
+        if mkdirat(&parent, name, Mode::from_bits_truncate(stat.st_mode)).is_ok() {
+            fchownat(&parent, name, Some(stat.st_uid.into()), Some(stat.st_gid.into()), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        }
+    }
+    base::rooted_dir::open_in(volume, path, OFlag::O_PATH)
+}

@@ -1,0 +1,87 @@
+//! What is only true of whole systems: an init, with a console, that shuts down and reboots.
+
+use crate::{
+    console::ConsoleClient,
+    test_bed::{TestBed, until},
+};
+use api::{primitives::quantity::Span, spec::ContainerKind};
+use driver::runtime::{PodRun, PodState};
+
+/// A pod whose first program is busybox's init, which runs what its table says.
+fn with_init(bed: &TestBed, table: &str) -> PodRun {
+    let mut pod = bed.pod("");
+    std::fs::write(bed.layer.join("etc/inittab"), table).unwrap();
+    pod.containers[0].argv = vec!["/bin/init".to_owned()];
+    pod.containers[0].user_namespace = true;
+    pod
+}
+
+const INITTAB: &str = "::sysinit:/bin/sh -c 'echo up; cat /kept; echo once >> /kept'\n\
+    ::respawn:/bin/sh -c 'read line; echo got $line'\n::shutdown:/bin/echo going down\n";
+
+#[test]
+fn an_init_has_a_console_that_is_logged_and_shuts_down_when_asked() {
+    let bed = TestBed::new(ContainerKind::System);
+    let pod = with_init(&bed, INITTAB);
+    bed.rt().ensure(&pod).unwrap();
+    bed.until_logged(pod.id, "up");
+    ConsoleClient::attach(&bed, pod.id, false).send_input("word\n");
+    bed.until_logged(pod.id, "got word");
+    let begin = std::time::Instant::now();
+    let stopped = bed.rt().stop(pod.id, Span::seconds(15)).unwrap();
+    assert!(begin.elapsed() < std::time::Duration::from_secs(10), "{:?}", begin.elapsed());
+    assert_eq!((stopped.state, stopped.exit_code), (PodState::Stopped, Some(0)));
+    assert!(bed.log(pod.id, "main").contains(&"going down".to_owned()));
+}
+
+#[test]
+fn a_system_that_reboots_is_the_same_with_another_first_process() {
+    let bed = TestBed::new(ContainerKind::System);
+    let pod = with_init(&bed, INITTAB);
+    let first = bed.rt().ensure(&pod).unwrap().pid.unwrap();
+    bed.until_logged(pod.id, "up");
+    // Which may end together with what asked for it.
+    bed.exec(pod.id, &["reboot"]);
+    bed.until_logged(pod.id, "once");
+    until("another first process", || bed.status(pod.id).pid.is_some_and(|pid| pid != first));
+    assert_eq!(bed.exec(pod.id, &["cat", "/proc/1/comm"]), (0, "init\n".to_owned()));
+    let stopped = bed.rt().stop(pod.id, Span::seconds(15)).unwrap();
+    assert_eq!((stopped.state, stopped.exit_code), (PodState::Stopped, Some(0)), "it stays down when it is asked to");
+    bed.rt().remove(pod.id).unwrap();
+    until("the shim is gone", || bed.shims().is_empty());
+    assert_eq!(bed.leftovers(), Vec::<String>::new());
+}
+
+#[test]
+fn etc_files_are_editable_and_poweroff_stops_the_pod() {
+    let bed = TestBed::new(ContainerKind::System);
+    let pod = with_init(&bed, "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n");
+    // A program of its own, which nobody would take for busybox.
+    std::fs::remove_file(bed.layer.join("bin/init")).unwrap();
+    std::fs::copy("/usr/bin/busybox", bed.layer.join("bin/init")).unwrap();
+    bed.rt().ensure(&pod).unwrap();
+    let sh = |script: &str| bed.exec(pod.id, &["sh", "-c", script]);
+    for file in ["hosts", "hostname", "resolv.conf"] {
+        let script = format!("cd /etc; cp {file} new && echo '# mine' >> new && mv new {file} && sed -i 's/mine/ours/' {file}");
+        assert_eq!(sh(&script), (0, String::new()), "{file}");
+    }
+    assert_eq!(
+        sh("echo 192.0.2.7 added >> /etc/hosts; ln -s hosts /etc/link; rm /etc/link; stat -c %u /etc/hosts"),
+        (0, "0\n".into())
+    );
+    assert_eq!(sh("cat /proc/sys/net/ipv4/ping_group_range"), (0, "0\t65535\n".into()), "everybody inside may ping");
+    // Which may end together with what asked for it.
+    sh("poweroff");
+    bed.until_stopped(pod.id);
+    assert_eq!(bed.status(pod.id).exit_code, Some(0));
+    // Another address, as on another server.
+    let moved = PodRun { address: "10.9.7.6".parse().unwrap(), ..pod.clone() };
+    bed.rt().ensure(&moved).unwrap();
+    let (code, text) = sh("grep -c '# ours' /etc/hosts /etc/hostname /etc/resolv.conf; cat /etc/hosts; hostname");
+    assert_eq!(code, 0);
+    assert!(text.starts_with("/etc/hosts:1\n/etc/hostname:1\n/etc/resolv.conf:1\n") && text.ends_with("\nc1\n"), "{text}");
+    assert!(text.contains("192.0.2.7 added") && text.contains("10.9.7.6\tc1") && !text.contains("10.9.8.7"), "{text}");
+    let stopped = bed.rt().stop(pod.id, Span::seconds(60)).unwrap();
+    assert_eq!(stopped.exit_code, Some(0), "it was not killed");
+    assert_eq!(bed.log(pod.id, "main").iter().filter(|line| *line == "going down").count(), 2);
+}

@@ -1,0 +1,56 @@
+//! The firewall around a source. Its protocols believe what a client says, so only root on the cluster's servers may connect.
+
+use super::{
+    context::{self, Context, TOOLS_ADDRESS, joined, write_if_changed},
+    subprocess::run,
+};
+use api::{Name, volume::shared_storage::Source};
+use std::{collections::BTreeSet, io, process::Command};
+
+fn table(name: &Name) -> String {
+    format!("roost-shared-{name}")
+}
+
+fn delete_table_script(name: &Name) -> String {
+    format!("add table inet {0}\ndelete table inet {0}\n", table(name))
+}
+
+/// Loads the rules if they have changed, or if a firewall's reload has removed them.
+pub fn ensure(here: Context<'_>) -> io::Result<()> {
+    let file = here.file("fence.nft");
+    let stands = || {
+        run(Command::new("nft").args(["list", "table", "inet", &table(here.name)])).is_ok_and(|rules| rules.contains("reject"))
+    };
+    if write_if_changed(&file, &rules(here))? || !stands() {
+        run(Command::new("nft").arg("-f").arg(&file)).inspect_err(|_| drop(context::remove(&file)))?;
+    }
+    Ok(())
+}
+
+pub fn remove(name: &Name) -> io::Result<()> {
+    run(Command::new("nft").arg(delete_table_script(name))).map(drop)
+}
+
+/// A container's packets leave its server with that server's address. So they are stopped there, while they are forwarded.
+fn rules(here: Context<'_>) -> String {
+    const REFUSE: &str = "reject with tcp reset";
+    let source = &here.assigned.source;
+    let hosts: BTreeSet<_> = source.directories().iter().filter_map(|place| here.address(place.server).ok()).collect();
+    let ports = format!("tcp dport {{ {} }}", joined(source.ports(), ", "));
+    let (mut input, mut forward) = (String::new(), String::new());
+    let mut output = format!("ip daddr {TOOLS_ADDRESS} meta l4proto tcp meta skuid != 0 {REFUSE};");
+    if !hosts.is_empty() {
+        let daemons = format!("ip daddr {{ {} }} {ports}", joined(&hosts, ", "));
+        forward = format!("{daemons} {REFUSE};");
+        output += &format!(" {daemons} meta skuid != 0 {REFUSE};");
+    }
+    if let Some(own) = here.address(here.server).ok().filter(|own| hosts.contains(own)) {
+        let servers = format!("ip saddr {{ {} }}", joined(here.assigned.addresses.values(), ", "));
+        // The kernel's NFS server may have other exports for other clients. Its own list keeps those from this one.
+        let others = if matches!(source, Source::Share(share) if share.export.kernel) { servers.as_str() } else { "" };
+        input = format!("{servers} ip daddr {own} {ports} accept; {others} {ports} {REFUSE};");
+    }
+    let chains = [("input", input), ("forward", forward), ("output", output)];
+    let chains = chains.map(|(hook, rules)| format!("chain {hook} {{ type filter hook {hook} priority filter; {rules} }}\n"));
+    format!("{}table inet {} {{\n{}}}\n", delete_table_script(here.name), table(here.name), chains.concat())
+}

@@ -1,0 +1,158 @@
+//! GlusterFS without glusterd. The cluster's store knows the bricks already, so each agent renders the volfiles that glusterd would.
+
+mod fix_layout;
+mod getspec;
+mod volfile;
+
+use super::{
+    check::find_library,
+    context::{Context, create_private_dir, entries},
+    daemon::Daemon,
+    mount::{self, MountMethod},
+    mount_table::is_mounted,
+    part, subprocess,
+    worker::{self, Operation},
+};
+use api::{
+    resource::{Pool, pool::Part},
+    volume::shared_storage::PartReport,
+};
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+/// Where GlusterFS's programs fetch their volfiles.
+const SOCKET: &str = "volfile.socket";
+/// In the foreground, with warnings on standard error.
+const FOREGROUND_ARGS: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
+/// Files that wait for healing are counted up to this number.
+const PENDING_MAX: usize = 100_000;
+/// While files wait for healing, they are searched for split brain this often.
+const SPLIT_BRAIN_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub struct Gluster {
+    volfiles: Option<getspec::Server>,
+    /// When split brain was last looked for, and the files that were found.
+    split: Option<(Instant, u64)>,
+}
+
+/// Arguments of a program that follows changes of its volfile. The transport must come after the server, which resets it.
+fn volfile_server_args(here: Context<'_>, volfile: &str) -> Vec<String> {
+    let socket = here.file(SOCKET).display().to_string();
+    FOREGROUND_ARGS
+        .into_iter()
+        .chain(["-s", &socket, "--volfile-server-transport", "unix", "--volfile-id", volfile])
+        .map(str::to_owned)
+        .collect()
+}
+
+impl Gluster {
+    pub fn serve(&mut self, here: Context<'_>, pool: &Pool) -> io::Result<Vec<PartReport>> {
+        if self.volfiles.is_none() {
+            self.volfiles = Some(getspec::Server::start(&here.file(SOCKET))?);
+        }
+        let mut parts = part::serve_all(here, pool, |index| ensure_brick(here, pool, index))?;
+        match parts.iter_mut().find(|part| part.pending > 0) {
+            Some(part) => part.damaged = self.count_split_brain(here, pool),
+            None => self.split = None,
+        }
+        Ok(parts)
+    }
+
+    /// Asks the program behind `gluster volume heal info`. It can tell only while all bricks are up.
+    fn count_split_brain(&mut self, here: Context<'_>, pool: &Pool) -> u64 {
+        let (looked, count) = self.split.get_or_insert_with(|| (base::env::instant(), 0));
+        if looked.elapsed() > SPLIT_BRAIN_INTERVAL {
+            let program = find_library("glusterfs/glfsheal")
+                .filter(|_| pool.parts.iter().all(|part| here.connect(&part.server, part.port).is_ok()));
+            let ask = |program| {
+                subprocess::run(
+                    Command::new(program).args([volfile::VOLUME, "info-summary", "volfile-path"]).arg(here.file("mount.vol")),
+                )
+                .ok()
+            };
+            let number = |line: &str| line.strip_prefix("Number of entries in split-brain: ")?.parse::<u64>().ok();
+            *count = program.and_then(ask).and_then(|summary| summary.lines().filter_map(number).max()).unwrap_or(*count);
+            *looked = base::env::instant();
+        }
+        *count
+    }
+}
+
+fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport> {
+    let part = &pool.parts[index];
+    let directory = volfile::directory(part);
+    let indices = Path::new(&directory).join(volfile::INDICES);
+    part::open(here, part, || {
+        if part.replacement {
+            mark_as_empty(here, pool, index)?;
+        }
+        fs::create_dir_all(&indices)?;
+        xattr::set(&directory, "trusted.glusterfs.volume-id", &volfile::id(here).to_be_bytes())?;
+        File::open(&directory)?.sync_all()
+    })?;
+    let (brick, healer) = (part::daemon(here, "brick", part), part::daemon(here, "heal", part));
+    brick.reload_with("vol", &volfile::brick(here, pool, index))?;
+    brick.ensure(Command::new("glusterfsd").args(volfile_server_args(here, &format!("brick-{}", part.port))))?;
+    here.connect(here.server, part.port).map_err(|_| brick.not_ready("glusterfsd"))?;
+    healer.restart_with("vol", &volfile::healer(here, pool, index))?;
+    healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
+    fix_layout::ensure(here, pool, index)?;
+    let pending = entries(&indices.join("xattrop")).filter(|entry| !entry.starts_with("xattrop")).take(PENDING_MAX).count();
+    Ok(PartReport { pending: pending as u64, ..PartReport::default() })
+}
+
+/// GlusterFS tells its own clients by negative process ids.
+fn internal_client(daemon: &Daemon, pid: &str) -> Command {
+    let mut command = Command::new("glusterfs");
+    command.args(FOREGROUND_ARGS).args([pid, "-f"]).arg(daemon.file("vol"));
+    command
+}
+
+/// Has the other bricks note that this one lacks everything, before it starts. Otherwise it would pass for a good, empty copy.
+fn mark_as_empty(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
+    let marker = part::daemon(here, "replace", &pool.parts[index]);
+    let at = marker.file("mount");
+    if !is_mounted(&at)? {
+        marker.restart_with("vol", &volfile::replica_set(here, pool, index, &[]))?;
+        if !marker.is_running() {
+            create_private_dir(&at)?;
+        }
+        marker.ensure(internal_client(&marker, "--client-pid=-12").arg(&at))?;
+        return Err(marker.not_ready("the replacement"));
+    }
+    let marked = worker::call(&Operation::SetAttribute {
+        path: at.clone(),
+        key: "trusted.replace-brick".to_owned(),
+        value: volfile::client_name(index),
+    });
+    marker.kill()?;
+    worker::call::<()>(&Operation::Unmount { at, force: true })?;
+    marked
+}
+
+pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>> {
+    let daemon = mount::daemon(here.layout, here.name);
+    if !daemon.is_running() && (!subprocess::is_installed("glusterfs") || here.address(here.server).is_err()) {
+        return Ok(None);
+    }
+    // A running client would fail to create the files that belong on a new replica set, so it hears of one only when that is up.
+    let known = fs::read_to_string(daemon.file("vol")).unwrap_or_default();
+    let is_coming = |(index, part): &(usize, &Part)| {
+        !known.contains(&volfile::client_name(*index)) && here.connect(&part.server, part.port).is_err()
+    };
+    if daemon.is_running()
+        && let Some((_, part)) = pool.parts.iter().enumerate().find(is_coming)
+    {
+        return Err(io::Error::other(format!("it waits for the new part {part}")));
+    }
+    daemon.reload_with("vol", &volfile::mount(here, pool))?;
+    // With ACLs the client checks permissions, not the kernel. A name that the kernel has cached would skip the check of its directory.
+    let options = ["--acl", "--entry-timeout=0", "--capability", "--fuse-mountopts=nosuid,nodev"].map(str::to_owned);
+    Ok(Some(MountMethod::Fuse("glusterfs", [&volfile_server_args(here, "mount")[..], &options].concat())))
+}

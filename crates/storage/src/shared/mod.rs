@@ -1,0 +1,159 @@
+//! Shares and pools: nfs-ganesha, GlusterFS and MooseFS as the server's own programs, with configuration that follows from the assignment.
+//!
+//! *Invariant:* no thread here touches a mounted source. A worker process does, and is killed when it takes too long.
+
+mod check;
+mod context;
+mod daemon;
+mod firewall;
+mod gluster;
+mod moosefs;
+mod mount;
+mod mount_table;
+mod nfs;
+mod part;
+mod subprocess;
+mod volumes;
+mod worker;
+
+pub use context::Layout;
+pub use worker::main as worker;
+
+use api::{
+    Name,
+    resource::{pool::PoolType, share::Export},
+    volume::{
+        Driver,
+        shared_storage::{AssignedSource, Check, MountState, Source, SourceReport},
+    },
+};
+use base::sync::IgnorePoison as _;
+use context::{Context, write_if_changed};
+use driver::{shared_storage::SharedStorage, volume::Volumes};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+/// The shares and pools of this server.
+pub struct SharedDriver {
+    layout: Layout,
+    desired: Mutex<Option<Arc<DesiredSources>>>,
+    states: Mutex<BTreeMap<Name, SourceState>>,
+    /// Held while the one ganesha of all shares is configured.
+    ganesha: Mutex<()>,
+}
+
+struct DesiredSources {
+    server: Name,
+    sources: BTreeMap<Name, AssignedSource>,
+}
+
+/// What is kept about a source from one look to the next. All that must outlive the agent is in files.
+#[derive(Default)]
+struct SourceState {
+    mount: mount::MountMonitor,
+    gluster: gluster::Gluster,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().ignore_poison()
+}
+
+impl SharedDriver {
+    /// Touches nothing yet.
+    pub fn new(layout: Layout) -> Self {
+        Self { layout, desired: Mutex::default(), states: Mutex::default(), ganesha: Mutex::default() }
+    }
+
+    /// The volume drivers `nfs`, `gluster` and `moosefs`.
+    pub fn drivers(&self) -> [Arc<dyn Volumes>; 3] {
+        [Driver::Nfs, Driver::Gluster, Driver::Moosefs]
+            .map(|driver| Arc::new(volumes::SharedVolumes { driver, layout: self.layout.clone() }) as _)
+    }
+
+    /// Reads the assignment under the lock, so that an older one never overwrites a newer one.
+    fn export_all(&self) -> io::Result<()> {
+        let _alone = lock(&self.ganesha);
+        let told = lock(&self.desired).clone();
+        let all = told.iter().flat_map(|all| {
+            all.sources.iter().map(|(name, assigned)| Context { layout: &self.layout, server: &all.server, name, assigned })
+        });
+        nfs::ensure_ganesha(&self.layout, all)
+    }
+
+    /// Nothing is started before its fence stands.
+    fn prepare(&self, here: Context<'_>) -> io::Result<()> {
+        let (file, created) = (here.file("created"), here.assigned.created.0.to_string());
+        if fs::read_to_string(&file).is_ok_and(|known| known != created) {
+            self.remove(here.name)?;
+        }
+        write_if_changed(&file, &created)?;
+        volumes::detach_except(&self.layout, here.name, &here.assigned.volumes)?;
+        firewall::ensure(here)
+    }
+
+    fn reconcile(&self, here: Context<'_>, state: &mut SourceState, in_use: bool) -> io::Result<SourceReport> {
+        let (parts, client) = match &here.assigned.source {
+            Source::Share(share) => (nfs::serve(here, share, || self.export_all()), nfs::client(here, share)),
+            Source::Pool(pool) if pool.kind == PoolType::Gluster => {
+                (state.gluster.serve(here, pool)?, gluster::client(here, pool))
+            }
+            Source::Pool(pool) => (moosefs::serve(here, pool)?, moosefs::client(here, pool)),
+        };
+        let mount = client.and_then(|client| state.mount.ensure(here, client, in_use));
+        Ok(SourceReport {
+            changed: here.assigned.changed,
+            parts,
+            mount: mount.unwrap_or_else(|error| MountState::Failed(subprocess::error_message(&error))),
+        })
+    }
+}
+
+impl SharedStorage for SharedDriver {
+    fn check(&self, check: &Check) -> api::Result<Export> {
+        worker::call(&worker::Operation::Check(check.clone())).map_err(subprocess::to_api_error)
+    }
+
+    fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>) {
+        *lock(&self.desired) = Some(Arc::new(DesiredSources { server: server.clone(), sources: sources.clone() }));
+    }
+
+    fn present(&self) -> BTreeSet<Name> {
+        let running = context::entries(&self.layout.sources_dir()).filter_map(|name| name.parse().ok());
+        running.chain(volumes::links(&self.layout).map(|(source, _)| source)).chain(nfs::kernel_exports()).collect()
+    }
+
+    fn ensure(&self, name: &Name, in_use: bool) -> Option<SourceReport> {
+        let all = lock(&self.desired).clone()?;
+        let here = Context { layout: &self.layout, server: &all.server, name, assigned: all.sources.get(name)? };
+        let prepared = self.prepare(here);
+        let mut memory = lock(&self.states).remove(name).unwrap_or_default();
+        let report = prepared.and_then(|()| self.reconcile(here, &mut memory, in_use));
+        lock(&self.states).insert(name.clone(), memory);
+        Some(report.unwrap_or_else(|error| SourceReport {
+            changed: here.assigned.changed,
+            mount: MountState::Failed(subprocess::error_message(&error)),
+            parts: Vec::new(),
+        }))
+    }
+
+    fn remove(&self, name: &Name) -> io::Result<()> {
+        let home = self.layout.source_dir(name);
+        mount::release(&self.layout, name, !mount::is_responsive(&self.layout, name))?;
+        volumes::detach_except(&self.layout, name, &BTreeSet::new())?;
+        daemon::retain(&home, |_| false)?;
+        lock(&self.states).remove(name);
+        nfs::unexport_from_kernel(name)?;
+        self.export_all()?;
+        firewall::remove(name)?;
+        // Never recursively: should a mount be left, its data must stay.
+        context::entries(&home).try_for_each(|file| context::remove(&home.join(file)))?;
+        context::remove(&home)
+    }
+
+    fn predates_mount(&self, name: &Name, pid: u32) -> bool {
+        daemon::start_ticks(pid).zip(mount::mounted_since(&self.layout, name)).is_some_and(|(started, mounted)| started < mounted)
+    }
+}

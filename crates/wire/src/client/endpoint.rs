@@ -1,0 +1,75 @@
+//! A request to a server, and where that server is.
+
+use super::link::LinkConnector;
+use crate::connection::{io::Upgraded, tls::Remote};
+use api::{Error, Result};
+use axum::body::Body;
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Method, Request, Uri, header};
+use std::{fmt, path::PathBuf};
+
+/// A request, as errors name it.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub method: Method,
+    pub path: String,
+}
+
+impl Call {
+    pub fn new(method: Method, path: &str) -> Self {
+        Self { method, path: path.to_owned() }
+    }
+
+    fn uri(&self) -> Result<Uri> {
+        let uri = self.path.parse::<Uri>().ok().filter(|uri| uri.path().starts_with('/') && uri.authority().is_none());
+        uri.ok_or_else(|| Error::usage(format!("{:?} is not a path of the API", self.path)))
+    }
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.method, self.path)
+    }
+}
+
+/// Where the server is.
+pub(crate) enum Endpoint {
+    Unix(PathBuf),
+    Tls(Remote),
+    /// TLS inside a stream that this function opens.
+    Dialled(Remote, Box<dyn Fn() -> BoxFuture<'static, Result<Upgraded>> + Send + Sync>),
+    Linked(LinkConnector),
+}
+
+impl Endpoint {
+    /// The server in an error's sentence.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Unix(path) => format!("roost at {}", path.display()),
+            Self::Tls(remote) | Self::Dialled(remote, _) => format!("server at {}", remote.address),
+            Self::Linked(linked) => format!("the manager at {}", linked.address()),
+        }
+    }
+
+    /// The `Host` header.
+    pub fn host(&self) -> HeaderValue {
+        let host = match self {
+            Self::Unix(_) => return HeaderValue::from_static("roost"),
+            Self::Tls(remote) | Self::Dialled(remote, _) => remote.address.to_string(),
+            Self::Linked(linked) => linked.address(),
+        };
+        HeaderValue::try_from(host).unwrap_or(HeaderValue::from_static("roost"))
+    }
+
+    pub fn request(&self, call: &Call, body: Body) -> Result<Request<Body>> {
+        let mut request = Request::new(body);
+        *request.method_mut() = call.method.clone();
+        *request.uri_mut() = call.uri()?;
+        request.headers_mut().insert(header::HOST, self.host());
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if let Self::Linked(linked) = self {
+            request.headers_mut().insert(header::AUTHORIZATION, linked.authorization.clone());
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,93 @@
+//! Expiry, with certificates that have ended already.
+
+use super::*;
+use crate::{
+    authority::{Authority, Subject, ValidityPeriod},
+    client::Client,
+    server,
+};
+use api::Kind;
+use axum::{Router, routing::get};
+use base::supervise::Scope;
+
+/// 2001-09-09 01:46:40 UTC.
+const EXPIRED_AT: u64 = 1_000_000_000_000;
+
+fn server_identity(authority: &Authority, name: &str, until: u64) -> Identity {
+    authority.issue_for(&Subject::Server(name.parse().unwrap()), &ValidityPeriod { from: 0, until }, &[]).unwrap()
+}
+
+fn tomorrow() -> u64 {
+    env::now_millis() + 86_400_000
+}
+
+async fn serve(identity: Identity) -> (SocketAddr, Scope) {
+    let (scope, listener) = (Scope::new(), server::bind(([127, 0, 0, 1], 0).into()).await.unwrap());
+    let (address, stop) = (listener.local_addr().unwrap(), scope.clone());
+    let router = Router::new().route("/who", get(async |principal: Principal| axum::Json(principal.to_string())));
+    scope.component(
+        "server",
+        async move { server::serve_tls_on(router, listener, identity, stop).await.map_err(|e| e.to_string()) },
+    );
+    (address, scope)
+}
+
+#[tokio::test]
+async fn the_client_reports_its_own_certificate_when_the_server_rejects_it() {
+    let authority = Authority::create("test").unwrap();
+    let (address, scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
+    // Many times: the refusal arrives after the request has been sent and must not get lost in a reset connection.
+    for _ in 0..20 {
+        let mut remote = Remote::new(address, &server_identity(&authority, "s2", EXPIRED_AT), None).unwrap();
+        assert!(remote.check_not_expired().is_err());
+        // As if our clock were behind.
+        remote.clock_is_behind();
+        let client = Client::new(crate::client::Endpoint::Tls(remote));
+        let error = client.send::<_, String>(http::Method::POST, "/who", &"x".repeat(3 << 20)).await.unwrap_err();
+        assert_eq!(error.kind, Kind::NotAllowed);
+        assert!(error.message.starts_with("the certificate of this server expired on "), "{error}");
+    }
+    scope.stop();
+}
+
+#[tokio::test]
+async fn an_expired_server_is_named_with_its_day() {
+    let authority = Authority::create("test").unwrap();
+    let (address, scope) = serve(server_identity(&authority, "s1", EXPIRED_AT)).await;
+    let client = Client::tls(address, &server_identity(&authority, "s2", tomorrow())).unwrap();
+    let error = client.get::<String>("/who").await.unwrap_err();
+    assert_eq!(error.kind, Kind::NotAllowed);
+    assert_eq!(error.message, format!("the certificate of the server at {address} expired on 2001-09-09 01:46 UTC"));
+    scope.stop();
+}
+
+#[tokio::test]
+async fn an_expired_client_certificate_is_reported_with_its_date() {
+    let authority = Authority::create("test").unwrap();
+    let client = Client::tls(([127, 0, 0, 1], 1).into(), &server_identity(&authority, "s2", EXPIRED_AT)).unwrap();
+    let error = client.get::<String>("/who").await.unwrap_err();
+    assert_eq!(error.message, "the certificate of this server expired on 2001-09-09 01:46 UTC: run `roost join` again");
+}
+
+impl Remote {
+    fn clock_is_behind(&mut self) {
+        if let Some(own) = &mut self.own {
+            own.expires = Timestamp(tomorrow());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_web_request_explains_why_tls_failed() {
+    let authority = Authority::create("c").unwrap();
+    let (untrusted, _scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (plain, scope) = (listener.local_addr().unwrap(), Scope::new());
+    scope.job(async move { drop(axum::serve(listener, Router::new()).await) });
+    for (address, words) in [(untrusted, "a CA that this machine does not trust"), (plain, "does not speak TLS")] {
+        let url = format!("https://a.example:{}/", address.port());
+        let get = crate::web_request::Get { url: &url, address, verify: true };
+        let why = get.send().await.map(drop).unwrap_err();
+        assert!(why.contains(words), "{why}");
+    }
+}

@@ -1,0 +1,74 @@
+//! A command in a container, run by a program rather than a person: bytes in, bytes out, and how it ended.
+
+use crate::{
+    Upgraded,
+    framing::frames::{read_frame, write_frame},
+};
+use api::{
+    Error, Result,
+    stream::{FRAME_MAX, FrameKind},
+};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+/// Bytes of standard error that are kept.
+const MAX_STDERR_BYTES: usize = 4_096;
+
+/// How a command ended.
+pub struct CommandExit {
+    /// Its exit code.
+    pub code: i32,
+    /// The beginning of its standard error.
+    pub stderr: String,
+}
+
+impl CommandExit {
+    /// Nothing if it ended with 0; else the error, with the command's own words as details.
+    pub fn success_or(self, error: Error) -> Result<()> {
+        let lines = self.stderr.lines().filter(|line| !line.trim().is_empty());
+        if self.code == 0 { Ok(()) } else { Err(lines.fold(error, |error, line| error.detail(line))) }
+    }
+}
+
+/// Sends all input and writes all output, until the command of this stream has ended.
+pub async fn run(stream: Upgraded, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<CommandExit> {
+    let (reader, writer) = tokio::io::split(stream);
+    tokio::select! {
+        ended = receive_output(reader, output) => ended,
+        error = send_input(input, writer) => Err(error),
+    }
+}
+
+/// Ends only when the input cannot be read. That the command takes no more is told by its end.
+async fn send_input(mut input: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + Unpin) -> Error {
+    let mut buffer = vec![0; FRAME_MAX];
+    loop {
+        let length = match input.read(&mut buffer).await {
+            Ok(length) => length,
+            Err(error) => return Error::failed(format!("cannot read the input: {error}")),
+        };
+        if write_frame(&mut writer, FrameKind::Stdin, &buffer[..length]).await.is_err() || length == 0 {
+            return std::future::pending().await;
+        }
+    }
+}
+
+async fn receive_output(mut reader: impl AsyncRead + Unpin, mut output: impl AsyncWrite + Unpin) -> Result<CommandExit> {
+    let unwritable = |error| Error::failed(format!("cannot write the output: {error}"));
+    let mut stderr = Vec::new();
+    while let Some((kind, bytes)) = read_frame(&mut reader).await? {
+        match kind {
+            FrameKind::Stdout => output.write_all(&bytes).await.map_err(unwritable)?,
+            FrameKind::Stderr => stderr.extend(bytes.iter().take(MAX_STDERR_BYTES - stderr.len())),
+            FrameKind::Exit => {
+                output.flush().await.map_err(unwritable)?;
+                let code = bytes.first_chunk().map_or(1, |code| i32::from_be_bytes(*code));
+                return Ok(CommandExit { code, stderr: String::from_utf8_lossy(&stderr).into_owned() });
+            }
+            FrameKind::Error => {
+                return Err(serde_json::from_slice(&bytes).unwrap_or_else(|_| Error::failed("the command could not be run")));
+            }
+            _ => {}
+        }
+    }
+    Err(Error::unreachable("the connection to the container's server broke off"))
+}

@@ -1,0 +1,238 @@
+//! Finds cycles of files that use each other within a package.
+//!
+//! A cycle is allowed only between a module and its descendants. Names are followed through `use` to where they are defined.
+
+use super::{
+    Finding,
+    source::{Source, is_for_tests},
+    workspace::{Package, Workspace},
+};
+use std::collections::{BTreeMap, BTreeSet};
+use syn::{
+    ItemFn, ItemMod, ItemUse, UseTree,
+    visit::{self, Visit},
+};
+
+/// Most arrows of a circle that are named.
+const MAX_LISTED_EDGES: usize = 8;
+/// Longest chain of `use` that is followed from a name to its definition.
+const MAX_STEPS: usize = 8;
+
+/// Segments of a module's path below the root of its crate.
+type ModulePath = Vec<String>;
+
+/// Finds the circles of all packages.
+pub fn check(workspace: &Workspace) -> Vec<Finding> {
+    workspace.packages.iter().flat_map(|package| Crate::read(workspace, package).find_cycles()).collect()
+}
+
+/// A file as a module.
+struct File<'a> {
+    path: &'a str,
+    /// What it calls by a name of its own: the name, and what it stands for.
+    imported: BTreeMap<String, ModulePath>,
+    /// Everything of its own crate that it names.
+    used: BTreeSet<ModulePath>,
+}
+
+struct Crate<'a> {
+    files: BTreeMap<ModulePath, File<'a>>,
+}
+
+impl<'a> Crate<'a> {
+    fn read(workspace: &'a Workspace, package: &Package) -> Self {
+        let src = format!("{}/src/", package.directory);
+        let sources = workspace.sources_of(package).filter(|(_, source)| !source.test);
+        let modules: BTreeMap<_, _> =
+            sources.filter_map(|(path, source)| Some((module_path(path.strip_prefix(&src)?)?, (path, source)))).collect();
+        let files = modules.iter().map(|(module, (path, source))| (module.clone(), scan_file(path, source, module, &modules)));
+        Self { files: files.collect() }
+    }
+
+    /// The file that defines what a path means.
+    fn definition(&self, path: &[String], steps: usize) -> Option<&ModulePath> {
+        let length = (0..=path.len()).rev().find(|length| self.files.contains_key(&path[..*length]))?;
+        let (module, file) = self.files.get_key_value(&path[..length])?;
+        let next = path.get(length).and_then(|name| file.imported.get(name)).filter(|next| *next != path);
+        match next {
+            Some(next) if steps > 0 => self.definition(next, steps - 1).or(Some(module)),
+            _ => Some(module),
+        }
+    }
+
+    /// The other files that each file uses, with the names that it takes from them.
+    fn edges(&self) -> BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>> {
+        let mut edges: BTreeMap<_, BTreeMap<_, BTreeSet<_>>> = BTreeMap::new();
+        for (from, file) in &self.files {
+            let own = edges.entry(from).or_default();
+            for path in &file.used {
+                if let Some(to) = self.definition(path, MAX_STEPS).filter(|to| *to != from) {
+                    own.entry(to).or_default().extend(path.last().map(String::as_str));
+                }
+            }
+        }
+        edges
+    }
+
+    /// A cycle within one module and its descendants is allowed, if the descendants form no cycle without that module.
+    fn find_cycles(&self) -> Vec<Finding> {
+        let edges = self.edges();
+        let mut findings = Vec::new();
+        let mut unchecked = cycles(&edges, &edges.keys().copied().collect());
+        while let Some(mut cycle) = unchecked.pop() {
+            match cycle.first().copied().filter(|top| cycle.iter().all(|other| other.starts_with(top))) {
+                Some(top) => {
+                    cycle.remove(top);
+                    unchecked.extend(cycles(&edges, &cycle));
+                }
+                None => findings.push(self.finding(&cycle, &edges)),
+            }
+        }
+        findings
+    }
+
+    fn finding(
+        &self,
+        cycle: &BTreeSet<&ModulePath>,
+        edges: &BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>>,
+    ) -> Finding {
+        let show = |module: &ModulePath| module.join("::");
+        let own = cycle.iter().flat_map(|from| edges[from].iter().map(move |(to, names)| (*from, *to, names)));
+        let mut named: Vec<_> = own
+            .filter(|(_, to, _)| cycle.contains(to))
+            .map(|(from, to, names)| {
+                format!("{} → {} ({})", show(from), show(to), names.iter().copied().collect::<Vec<_>>().join(", "))
+            })
+            .collect();
+        let more = named.len().saturating_sub(MAX_LISTED_EDGES);
+        named.truncate(MAX_LISTED_EDGES);
+        let more = if more > 0 { format!("; and {more} more") } else { String::new() };
+        let says = format!(
+            "{} files use each other in a circle: {}{more}: give what they share a file of its own",
+            cycle.len(),
+            named.join("; ")
+        );
+        let path = cycle.first().and_then(|first| self.files.get(*first)).map_or("", |file| file.path);
+        Finding::new(path, 1, "circle", says).with_size(cycle.len())
+    }
+}
+
+/// The strongly connected components with several files, in the part of the graph that consists of `files`.
+fn cycles<'m>(
+    edges: &BTreeMap<&'m ModulePath, BTreeMap<&'m ModulePath, BTreeSet<&str>>>,
+    files: &BTreeSet<&'m ModulePath>,
+) -> Vec<BTreeSet<&'m ModulePath>> {
+    let reachable_from = |from: &'m ModulePath| {
+        let mut reached = BTreeSet::new();
+        let mut waiting = vec![from];
+        while let Some(next) = waiting.pop() {
+            let used = edges.get(next).into_iter().flat_map(BTreeMap::keys);
+            waiting.extend(used.filter(|to| files.contains(**to) && reached.insert(**to)));
+        }
+        reached
+    };
+    let reached: BTreeMap<_, _> = files.iter().map(|from| (*from, reachable_from(from))).collect();
+    let component =
+        |first: &&ModulePath| reached[*first].iter().copied().filter(|other| reached[other].contains(first)).collect();
+    let components: BTreeSet<BTreeSet<_>> = files.iter().map(component).collect();
+    components.into_iter().filter(|component| component.len() > 1).collect()
+}
+
+/// The module that a file below `src` is. None: a program of its own.
+fn module_path(file: &str) -> Option<ModulePath> {
+    let path = file.strip_suffix(".rs")?;
+    let path = path.strip_suffix("/mod").unwrap_or(path);
+    match path {
+        "lib" | "main" => Some(Vec::new()),
+        _ if path.starts_with("bin/") => None,
+        _ => Some(path.split('/').map(str::to_owned).collect()),
+    }
+}
+
+fn scan_file<'a>(
+    path: &'a str,
+    source: &Source,
+    module: &ModulePath,
+    all: &BTreeMap<ModulePath, (&String, &Source)>,
+) -> File<'a> {
+    let is_module = |path: &[String]| all.contains_key(path);
+    let mut walk = Visitor { module: module.clone(), is_module: &is_module, imported: BTreeMap::new(), used: BTreeSet::new() };
+    walk.visit_file(&source.syntax);
+    File { path, imported: walk.imported, used: walk.used }
+}
+
+/// Goes through a file, leaving out its tests.
+struct Visitor<'a> {
+    module: ModulePath,
+    is_module: &'a dyn Fn(&[String]) -> bool,
+    imported: BTreeMap<String, ModulePath>,
+    used: BTreeSet<ModulePath>,
+}
+
+impl Visitor<'_> {
+    /// A path from the root of the crate. None: it leads out of it, or to something of this file.
+    fn absolute(&self, path: &[String]) -> Option<ModulePath> {
+        let (first, rest) = path.split_first()?;
+        let mut base = match first.as_str() {
+            "crate" => Vec::new(),
+            "self" => self.module.clone(),
+            "super" => self.module.split_last()?.1.to_vec(),
+            name => {
+                let child: ModulePath = self.module.iter().cloned().chain([name.to_owned()]).collect();
+                return (self.is_module)(&child).then(|| child.into_iter().chain(rest.iter().cloned()).collect());
+            }
+        };
+        for segment in rest {
+            if segment == "super" { drop(base.pop()) } else { base.push(segment.clone()) }
+        }
+        Some(base)
+    }
+
+    fn import(&mut self, tree: &UseTree, before: &[String]) {
+        let with = |name: &syn::Ident| before.iter().cloned().chain([name.to_string()]).collect::<Vec<_>>();
+        let (path, name) = match tree {
+            UseTree::Path(path) => return self.import(&path.tree, &with(&path.ident)),
+            UseTree::Group(group) => return group.items.iter().for_each(|item| self.import(item, before)),
+            UseTree::Glob(_) => (before.to_vec(), None),
+            UseTree::Name(name) if name.ident == "self" => (before.to_vec(), before.last().cloned()),
+            UseTree::Name(name) => (with(&name.ident), Some(name.ident.to_string())),
+            UseTree::Rename(rename) => (with(&rename.ident), Some(rename.rename.to_string())),
+        };
+        if let Some(path) = self.absolute(&path) {
+            self.used.insert(path.clone());
+            self.imported.extend(name.map(|name| (name, path)));
+        }
+    }
+}
+
+impl<'ast> Visit<'ast> for Visitor<'_> {
+    fn visit_item_mod(&mut self, module: &'ast ItemMod) {
+        if !is_for_tests(&module.attrs) && module.content.is_some() {
+            self.module.push(module.ident.to_string());
+            visit::visit_item_mod(self, module);
+            self.module.pop();
+        }
+    }
+
+    fn visit_item_fn(&mut self, function: &'ast ItemFn) {
+        if !is_for_tests(&function.attrs) {
+            visit::visit_item_fn(self, function);
+        }
+    }
+
+    fn visit_item_use(&mut self, item: &'ast ItemUse) {
+        if !is_for_tests(&item.attrs) {
+            self.import(&item.tree, &[]);
+        }
+    }
+
+    fn visit_path(&mut self, path: &'ast syn::Path) {
+        let segments: Vec<_> = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
+        if segments.len() > 1
+            && let Some(path) = self.absolute(&segments)
+        {
+            self.used.insert(path);
+        }
+        visit::visit_path(self, path);
+    }
+}
