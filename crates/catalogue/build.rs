@@ -1,4 +1,4 @@
-//! Writes the list of the files in `apps`, so that adding an app is adding a file.
+//! Generates the list of the files in `apps` that is compiled into the crate, so that adding an app only takes a new file.
 
 use std::{env, fmt::Write as _, fs, io, path::Path};
 

@@ -1,4 +1,4 @@
-//! House chores that are not part of the product: `cargo xtask tidy`.
+//! Development tasks that are not part of the product. The only one is `cargo xtask tidy`.
 
 mod tidy;
 
@@ -12,9 +12,9 @@ const USAGE: &str = "usage: cargo xtask tidy [--accept [--grow]]
   tidy --accept --grow   also accept what is new or has grown: only with a reason, in a commit of its own
 ";
 
-/// Exit code of a check that found something.
+/// The exit code when the check reports findings.
 const EXIT_FINDINGS: u8 = 1;
-/// Exit code of wrong usage, and of files that cannot be read.
+/// The exit code for invalid usage, or when a file cannot be read or written.
 const EXIT_ERROR: u8 = 2;
 
 fn main() -> ExitCode {
@@ -45,7 +45,7 @@ fn parse_mode(arguments: &[&str]) -> Option<Mode> {
     }
 }
 
-/// The workspace: above this package when run by cargo, else here.
+/// Returns the workspace root: this package's parent directory when run by cargo, and otherwise the current directory.
 fn workspace_root() -> PathBuf {
     env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| PathBuf::from("."), |package| PathBuf::from(package).join(".."))
 }

@@ -1,11 +1,11 @@
-//! The agent: makes one server what the control plane says it is, and says what it is.
+//! The agent, which makes one server match its assignment from the control plane and reports the server's actual state.
 //!
-//! `inner` is what all parts share: one state first of all. `ledger` keeps the last assignment on disk; `steps` decides the next step of
-//! each pod, purely, and its `worker` takes it; `engine` starts all who make the state true; `session` speaks with the manager; `serve`
-//! answers people's commands on instances.
+//! [`engine`] holds the shared state, stores the last assignment on disk and starts the reconciliation tasks. `pod` decides each
+//! pod's next step with a pure function and executes it in a per-pod worker. `manager` communicates with the manager, and
+//! `http_api` serves users' commands on instances.
 //!
-//! *Invariant:* a pod that runs is never restarted because the agent, the manager or the network between them was away.
-//! The agent imports drivers as traits only, and nothing of the control plane.
+//! *Invariant:* a running pod is never restarted because the agent, the manager or the network between them was down. The agent
+//! imports drivers only as traits, and imports nothing from the control plane.
 
 mod backup;
 mod disk;
@@ -42,88 +42,88 @@ use std::{
 use tokio::sync::watch;
 use wire::{client::Client, identity::Identity};
 
-/// How an agent is to run.
+/// The agent's configuration.
 #[derive(Clone)]
 pub struct Options {
-    /// Its own server.
+    /// The name of the server that the agent runs on.
     pub server: Name,
-    /// The control plane.
+    /// The manager's address.
     pub manager: SocketAddr,
-    /// The address that was chosen for the server. None: it is none of its own, since a router stands before it, and never changes.
+    /// The server's configured address, which is watched for changes. `None` if the server is behind a router, so that the
+    /// address is not local and never changes.
     pub address: Option<IpAddr>,
-    /// Called when the manager has moved.
+    /// Called when the manager's address has changed.
     pub follow: OnManagerMoved,
     /// The server's certificate and key.
     pub identity: Identity,
-    /// Called when there is another certificate.
+    /// Called when the server's certificate has been renewed.
     pub renewed: OnRenewed,
-    /// Holds ledger and volumes.
+    /// The directory for the ledger and the volumes.
     pub state_dir: PathBuf,
-    /// Made at the start if it is not there; sockets are in it.
+    /// The directory for sockets. It is created at start-up if it does not exist.
     pub run_dir: PathBuf,
-    /// Its own API; other servers' agents are expected at the same port.
+    /// The listen address of the agent's API. Agents on other servers are expected to use the same port.
     pub listen: SocketAddr,
-    /// Pods handled at once.
+    /// The maximum number of pods that are worked on concurrently.
     pub parallel: usize,
-    /// What the server has.
+    /// The server's resources and capabilities.
     pub facts: ServerFacts,
-    /// On a server that is no manager: root's socket there, a tunnel to the manager.
+    /// The path of root's local socket, which is tunnelled to the manager. Only set on servers that are not managers.
     pub tunnel_socket: Option<PathBuf>,
-    /// Where endpoints on this server reach the manager. None: there are none.
+    /// The socket through which service discovery endpoints on this server reach the manager. `None` disables it.
     pub discovery_socket: Option<PathBuf>,
-    /// When the manager says that this server is no member of the cluster: stop and remove everything, and forget.
+    /// Whether to stop and remove all pods and clear the ledger when the manager reports that this server is not a cluster
+    /// member.
     pub forget_on_refusal: bool,
 }
 
-/// Everything an agent acts with.
+/// The drivers through which the agent acts on the server.
 #[derive(Clone)]
 pub struct Drivers {
-    /// By `info().kind`.
+    /// The container runtimes, selected by `info().kind`.
     pub runtimes: Vec<Arc<dyn Runtime>>,
-    /// Shares and pools. None: this agent takes no part in them.
+    /// The shared storage driver, or `None` if this agent does not take part in shares and pools.
     pub shared: Option<Arc<dyn driver::shared_storage::SharedStorage>>,
-    /// Eyes on pods, shared by the runtimes.
+    /// Inspects running pods of all runtimes.
     pub inspect: Arc<dyn Inspect>,
-    /// The kernel's network.
+    /// Configures the kernel's networking.
     pub network: Arc<dyn Network>,
-    /// The same, to find out whether packets arrive.
+    /// Tests network reachability.
     pub reach: Arc<dyn Reach>,
     /// The server's WireGuard keys.
     pub keys: Arc<dyn LinkKeys>,
-    /// The server's own ports.
+    /// Reserves and lists the server's host ports.
     pub ports: Arc<dyn Ports>,
     /// The content store.
     pub images: Arc<dyn Images>,
-    /// The same, as registries see it.
+    /// The content store's interface for registries.
     pub content: Arc<dyn Content>,
     /// Storage drivers.
     pub volumes: Vec<Arc<dyn driver::volume::Volumes>>,
-    /// Makes new images.
+    /// Builds images.
     pub builder: Arc<dyn Builder>,
-    /// Given the assignment whose names are to be answered for, at the start and when they or the subnet change.
+    /// Passes the assignment to the DNS server. Called at start-up and whenever the name table or the subnet changes.
     pub names: Arc<dyn Fn(&Assignment) + Send + Sync>,
 }
 
-/// Why an agent could not run.
+/// An error that prevents the agent from running.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// It could not begin.
+    /// The engine failed to start.
     #[error("agent: {0}")]
     Start(#[from] engine::StartError),
-    /// It could not speak or listen.
+    /// A listener or client could not be set up.
     #[error("agent: {0}")]
     Wire(#[from] api::Error),
-    /// A directory could not be made.
+    /// A directory could not be created.
     #[error("agent: directory {path}: {source}")]
     Directory {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
 }
 
-/// Runs until the scope ends. Pods go on without it.
+/// Runs the agent until the scope stops. Pods keep running afterwards.
 pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, scope: Scope) -> Result<(), AgentError> {
     let run_dir = options.run_dir.clone();
     std::fs::create_dir_all(&run_dir).map_err(|source| AgentError::Directory { path: run_dir, source })?;
@@ -165,7 +165,8 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     Ok(())
 }
 
-/// Starts what works without a manager: the checks of backends, and the socket for commands on this server's containers.
+/// Starts the components that work without a manager: backend health checks, and the local socket for commands on this server's
+/// containers.
 fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<manager::outage::Contact> {
     let contact = Arc::new(manager::outage::Contact::new());
     scope.component("outage", manager::outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));

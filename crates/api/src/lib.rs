@@ -1,8 +1,8 @@
-//! The values every other crate speaks in: specs, plans, assignments, reports, names, quantities and errors.
+//! The types that all other crates share: specs, plans, assignments, reports, names, quantities and errors.
 //!
-//! *Invariant:* nothing here reads a clock, opens a socket or holds a lock. Each field has exactly one writer: **specs**
-//! are written by the API, **plans** by the planner, **assignments** are cut from both by the control plane, **reports**
-//! are written by the agent they describe.
+//! *Invariant:* nothing here reads a clock, opens a socket or holds a lock. Each field has exactly one writer. The API writes
+//! **specs**, and the planner writes **plans**. The control plane derives **assignments** from both, and each agent writes its
+//! own **reports**.
 
 pub mod assignment;
 pub mod backup;
@@ -25,5 +25,5 @@ pub use error::{Error, Kind, Reason, Result};
 pub use primitives::name::{InstanceId, Name, Target};
 pub use primitives::quantity::{Bytes, Cpu, Span, Timestamp};
 
-/// Version of every stored and transmitted format in this crate. A store written by a newer version is refused.
+/// The version of every stored and transmitted format in this crate. A store written by a newer version is rejected.
 pub const FORMAT_VERSION: u32 = 1;

@@ -1,10 +1,12 @@
-//! Paths of the HTTP API. Both sides use these, so that a path is written once.
+//! The paths and ports of the HTTP APIs, and Roost's directories. Clients and servers share these constants, so each path is
+//! defined once.
 //!
-//! What is done to a whole collection stands behind a colon, as in `/v1/images:build`: behind a slash it would hide the image `build`.
+//! An action on a whole collection follows a colon, as in `/v1/images:build`. After a slash it would collide with an image named
+//! `build`.
 //!
 //! The control plane's API (socket `/run/roost/api.sock`, TCP [`MANAGER_PORT`] with mTLS or a bearer token):
 //!
-//! | method and path | body → answer |
+//! | method and path | request → response |
 //! |---|---|
 //! | `GET /v1/version` | → `view::Version` |
 //! | `GET /v1/openapi.json`, `GET /metrics` | |
@@ -43,44 +45,44 @@
 //! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `noun::Record` |
 //! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `noun::webhook::WebhookStatus` |
 //! | `GET /v1/why/{what}` | → `view::Why` |
-//! | `GET /v1/networks:check?from=&to=` | → `reach::WayView` of each way |
+//! | `GET /v1/networks:check?from=&to=` | → one `reach::PathCheckView` per path |
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
-//! | `GET /v1/settled` | → `view::Settled`, once every living server has the names and routes of now |
+//! | `GET /v1/settled` | → `view::Settled`, once every live server has applied the current names and routes |
 //! | `GET /v1/agent/assignment?generation=` | (agents) → NDJSON of `assignment::Assignment` |
 //! | `GET /v1/agent/holders/{digest}` | (agents) → names of servers that have this image |
-//! | `GET /v1/agent/key` | (agents) → what secrets are opened with |
+//! | `GET /v1/agent/key` | (agents) → the keys that decrypt secrets |
 //! | `POST /v1/agent/renew` | (agents) a certificate signing request → the next certificate |
 //! | `POST /v1/agent/report` | (agents) `report::Report` |
-//! | `GET /v1/agent/calls`, `POST …/{call}`, `POST /v1/agent/relay/{name}` | (agents) → NDJSON of numbers; upgrade to a connection to an agent |
+//! | `GET /v1/agent/calls`, `POST …/{call}`, `POST /v1/agent/relay/{name}` | (agents) → NDJSON of call numbers; upgrade to a connection to an agent |
 //!
-//! Each agent's own API (TCP [`AGENT_PORT`] with mTLS; only managers, and for blobs other agents, may ask):
+//! Each agent's own API (TCP [`AGENT_PORT`] with mTLS; open to managers, and to other agents for blobs):
 //!
 //! | method and path | |
 //! |---|---|
 //! | `POST /v1/instances/{id}/exec`, `…/attach` | upgrade to [`crate::stream`] |
 //! | `GET /v1/instances/{id}/logs`, `POST …/signal/{n}` | |
-//! | `GET /v1/former?name=`, `GET /v1/former/{id}/logs` | the youngest instance of a name that is gone, and what it said |
+//! | `GET /v1/former?name=`, `GET /v1/former/{id}/logs` | the most recently removed instance with this name, and its logs |
 //! | `GET/PUT /v1/instances/{id}/archive?path=` | tar |
 //! | `GET /v1/instances/{id}/size` | → `view::SizeView` |
 //! | `POST /v1/instances/{id}/commit` | `view::CommitOrder` → NDJSON of `image::ImageProgress` |
 //! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |
-//! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the end of a transfer, on its target |
+//! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the final steps of a transfer, on its target |
 //! | `POST /v1/images:check` | `follow::TagCheck` → the manifest's digest, if the tag has changed |
 //! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::order` |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
-//! | `GET /v1/metrics` | its containers, in the text format of Prometheus |
-//! | `POST /v1/reach` | `reach::Attempt` of each → `reach::Outcome` of each |
-//! | `POST /v1/status` | → the instances that serve on this server, for an agent without a manager |
+//! | `GET /v1/metrics` | container metrics in the Prometheus text format |
+//! | `POST /v1/reach` | a list of `reach::ConnectivityProbe` → a list of `reach::Outcome` |
+//! | `POST /v1/status` | → the ready instances on this server, for an agent that cannot reach a manager |
 //! | `GET /v1/ports` | → `report::HeldPort` of every port in use on the server itself |
 //! | `GET/DELETE /v1/blobs/{digest}` | bytes |
 //! | `POST /v1/images:{import,build,pull,push,bootstrap}` | NDJSON of `image::ImageProgress` |
 //! | `POST /v1/images:tags` | `view::PullRequest` → tags that the registry has |
 //! | `GET /v1/images/{digest}/export?name=&format=` | tar |
 //! | `POST /v1/images/{digest}/fetch` | from another server; NDJSON of `image::ImageProgress` |
-//! | `DELETE /v1/images/{digest}`, `POST /v1/images:prune` | a line when what goes is off the disk |
+//! | `DELETE /v1/images/{digest}`, `POST /v1/images:prune` | one line once the deleted content is off the disk |
 //! | `POST /v1/uploads`, `GET/PATCH/PUT/DELETE /v1/uploads/{upload}` | as in the OCI distribution specification |
 //! | `POST /v1/manifests` | bytes → `registry::HeldManifest` |
-//! | `POST /v1/manager` | the manager's address, for an agent that does not find it any more |
+//! | `POST /v1/manager` | the manager's address, for an agent that can no longer reach it |
 //!
 //! The registry (TCP [`REGISTRY_PORT`]) has the paths of the OCI distribution specification, below `/v2/`.
 
@@ -90,56 +92,50 @@ use crate::resource::Kind;
 pub const MANAGER_PORT: u16 = 7443;
 /// TCP port of each agent's API.
 pub const AGENT_PORT: u16 = 7444;
-/// TCP port of the cluster's registry: with TLS at the manager's address, without at its loopback address.
+/// The TCP port of the cluster's registry. It uses TLS on the manager's address, and plain HTTP on the loopback address.
 pub const REGISTRY_PORT: u16 = 7445;
-/// Port of an endpoint's HTTP API, as Consul's.
+/// The port of a discovery endpoint's HTTP API, which is the same as Consul's.
 pub const CONSUL_PORT: u16 = 8500;
-/// Directory with the socket by which a server's endpoints reach the manager.
+/// The directory of the socket through which a server's discovery endpoints reach the manager.
 pub const DISCOVERY_DIR: &str = "/run/roost/discovery";
-/// That socket.
+/// The file name of the discovery socket in [`DISCOVERY_DIR`].
 pub const DISCOVERY_SOCKET: &str = "api.sock";
-/// Directory of sockets and of everything that ends with a reboot.
+/// The directory for sockets and other state that does not survive a reboot.
 pub const RUN_DIR: &str = "/run/roost";
-/// Directory of everything that stays.
+/// The directory for persistent state.
 pub const STATE_DIR: &str = "/var/lib/roost";
-/// Directory of sandboxes: `<name>/<server>/run/roost/api.sock` is a sandbox server's socket as seen from the host.
+/// The directory of sandboxes. On the host, a sandbox server's socket is at `<name>/<server>/run/roost/api.sock` below it.
 pub const SANDBOX_DIR: &str = "/var/lib/roost-sandbox";
-/// In a server of a sandbox: the network namespace of the machine around it, from where package sources can be reached.
+/// Inside a sandbox server: the path of the host's network namespace, from which package repositories can be reached.
 pub const OUTER_NETWORK: &str = "/run/outer-network";
-/// Socket on which root speaks to the control plane, from any server of the cluster.
+/// The socket through which root reaches the control plane, on any server of the cluster.
 pub const SOCKET: &str = "/run/roost/api.sock";
 
-/// `GET` version.
+/// Returns the manager's version (`GET`).
 pub const VERSION: &str = "/v1/version";
 /// The caller's role, and the cluster's CA certificate.
 pub const WHOAMI: &str = "/v1/whoami";
-/// `POST` join.
+/// Joins a server to the cluster (`POST`).
 pub const JOIN: &str = "/v1/join";
-/// Tokens.
 pub const TOKENS: &str = "/v1/tokens";
-/// Servers.
 pub const SERVERS: &str = "/v1/servers";
-/// Containers.
 pub const CONTAINERS: &str = "/v1/containers";
-/// Jobs.
 pub const JOBS: &str = "/v1/jobs";
-/// Images.
 pub const IMAGES: &str = "/v1/images";
-/// Apps of the store that were got.
+/// Installed catalogue apps.
 pub const APPS: &str = "/v1/apps";
 /// Services that containers and jobs offer, and their checks.
 pub const SERVICES: &str = "/v1/services";
-/// An agent renews the leases of its volumes.
+/// Renews the leases of an agent's volumes.
 pub const AGENT_LEASES: &str = "/v1/agent/leases";
 /// Named volumes.
 pub const VOLUMES: &str = "/v1/volumes";
 /// Moves and copies of containers.
 pub const TRANSFERS: &str = "/v1/transfers";
-/// Events.
 pub const EVENTS: &str = "/v1/events";
-/// Use of every instance.
+/// The resource usage of every instance.
 pub const STATS: &str = "/v1/stats";
-/// Ports in use on a server, on its agent.
+/// The agent's path that lists the ports in use on its server.
 pub const PORTS: &str = "/v1/ports";
 /// Service discovery: `POST` commands, `GET` changes.
 pub const DISCOVERY: &str = "/v1/discovery";
@@ -149,59 +145,60 @@ pub const KEYRING: &str = "/v1/keyring";
 pub const ROTATE: &str = "/v1/networks:rotate";
 /// Finds the broken hop between servers or containers.
 pub const CHECK: &str = "/v1/networks:check";
-/// Whether packets arrive, tried by an agent.
+/// The agent's path that runs connectivity probes.
 pub const REACH: &str = "/v1/reach";
-/// How deliveries to each webhook go.
+/// The delivery status of each webhook.
 pub const WEBHOOK_STATUS: &str = "/v1/webhooks:status";
-/// Explanations.
+/// Explains the current state of an object, for `roost why`.
 pub const WHY: &str = "/v1/why";
-/// Chains of load balancers, web servers, databases and floating IPs, by name.
+/// The request chains of load balancers, web servers, databases and floating IPs, by name.
 pub const CHAINS: &str = "/v1/chains";
 /// Certificates of sites and load balancers.
 pub const CERTIFICATES: &str = "/v1/certificates";
-/// Waits until what is known now has arrived everywhere.
+/// Waits until every live server has applied the current names and routes.
 pub const APPLIED: &str = "/v1/settled";
-/// Who has an image, for an agent that needs it.
+/// Lists the servers that have an image, for an agent that needs to fetch it.
 pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
-/// What an agent opens secrets with.
+/// Returns the keys with which an agent decrypts secrets.
 pub const AGENT_KEY: &str = "/v1/agent/key";
-/// An agent's next certificate.
+/// Renews an agent's certificate.
 pub const AGENT_RENEW: &str = "/v1/agent/renew";
-/// An agent's assignment.
+/// Streams an agent's assignments.
 pub const AGENT_ASSIGNMENT: &str = "/v1/agent/assignment";
-/// What an agent says when it comes: `server::ServerFacts`.
+/// Receives an agent's `server::ServerFacts` when it connects.
 pub const AGENT_HELLO: &str = "/v1/agent/hello";
-/// An agent's report.
+/// Receives an agent's reports.
 pub const AGENT_REPORT: &str = "/v1/agent/report";
-/// Calls to an agent that accepts no inbound connection. It answers each below this path.
+/// Streams connection requests to an agent that accepts no inbound connections. The agent answers each one below this path.
 pub const AGENT_CALLS: &str = "/v1/agent/calls";
-/// A connection to such an agent, through the manager.
+/// Relays a connection through the manager to an agent that accepts no inbound connections.
 pub const AGENT_RELAY: &str = "/v1/agent/relay";
-/// Where the manager is.
+/// The agent's path that receives the manager's new address.
 pub const MANAGER: &str = "/v1/manager";
-/// Instances, on an agent.
+/// The agent's path for its instances.
 pub const INSTANCES: &str = "/v1/instances";
-/// Logs of instances that are gone, on an agent.
+/// The agent's path for the logs of removed instances.
 pub const PREVIOUS_LOGS: &str = "/v1/former";
-/// Content by digest, on an agent.
+/// The agent's path for content by digest.
 pub const BLOBS: &str = "/v1/blobs";
-/// Blobs on their way in, on an agent.
+/// The agent's path for blob uploads.
 pub const UPLOADS: &str = "/v1/uploads";
-/// Manifests on their way in, on an agent.
+/// The agent's path for manifest uploads.
 pub const MANIFESTS: &str = "/v1/manifests";
-/// The registry.
+/// The status and settings of the cluster's registry.
 pub const REGISTRY: &str = "/v1/registry";
 /// Metrics in the Prometheus text format.
 pub const METRICS: &str = "/metrics";
-/// What Prometheus scrapes: `…/targets`, `…/cluster` and `…/servers/{name}` on the manager, the path itself on an agent.
+/// The Prometheus scrape path. The manager serves `…/targets`, `…/cluster` and `…/servers/{name}`, and an agent serves the path
+/// itself.
 pub const SCRAPE: &str = "/v1/metrics";
 
-/// Where the nouns of a kind are.
+/// Returns the API path of the resources of one kind.
 pub fn resources(kind: Kind) -> String {
     format!("/v1/{}", kind.plural())
 }
 
-/// A path segment with everything escaped that RFC 3986 does not allow in one, `/` and `:` included.
+/// Percent-encodes `text` as one path segment (RFC 3986), including any `/` and `:`.
 pub fn segment(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

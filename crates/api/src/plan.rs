@@ -1,4 +1,5 @@
-//! The plan: what we decided, complete, so that executing leaves nothing to choose. Written by the planner only.
+//! The plan: the scheduler's decisions, in enough detail that executing them involves no further choices. Only the planner writes
+//! it.
 
 use crate::{
     primitives::{
@@ -11,38 +12,38 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// One instance in its place. Everything but `wanted` and `leases` stays as it is for the instance's life; a lone container can be
-/// given another `address`.
+/// The server and address of one instance. Only `wanted` and `leases` change during the instance's life, and the `address` of a
+/// standalone container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// Never used again.
+    /// The instance's id, which is never reused.
     pub id: InstanceId,
-    /// Its number in the job, from 1. A lone container is the only one of its kind, and has 1.
+    /// The instance's slot in its job, counted from 1. A standalone container has slot 1.
     pub slot: u32,
-    /// Where it runs.
     pub server: Name,
-    /// Its address, inside that server's subnet, unique in the cluster while the placement exists.
+    /// The instance's address in the server's subnet. It is unique in the cluster while the placement exists.
     pub address: Ipv4Addr,
-    /// Which template of the job (`JobSpec::revision`); 0 for a lone container.
+    /// The revision of the job's template (`JobSpec::revision`), or 0 for a standalone container.
     pub revision: u32,
-    /// What the agent shall make of it. Moves forward only: `Run` → `Drain` → `Stop`.
+    /// The desired lifecycle state. It only moves forward: `Run` → `Drain` → `Stop`.
     pub wanted: Wanted,
-    /// When it was placed; the healthy deadline counts from here.
+    /// When the instance was placed. The deadline for becoming healthy counts from this time.
     pub placed: Timestamp,
-    /// Why it is here and not elsewhere, in words.
+    /// A human-readable reason for the choice of server.
     pub reason: String,
-    /// Its addresses in the networks it is attached to. They come and go with its attachments.
+    /// The instance's addresses in the networks that it is attached to. They are added and removed with its attachments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
 }
 
 impl Placement {
-    /// Whether it was placed for the container or job that was `created` then, and not for a predecessor of the same name.
+    /// Whether the placement belongs to the container or job with this creation time, and not to an earlier one with the same
+    /// name.
     pub fn belongs_to(&self, created: Timestamp) -> bool {
         self.placed >= created
     }
 
-    /// The address of its own that leads to it first. None: it has none yet.
+    /// Returns the instance's primary address in this network mode, or `None` if it has none yet.
     pub fn primary_address(&self, mode: NetworkMode) -> Option<Ipv4Addr> {
         match mode {
             NetworkMode::Attached => self.leases.first().map(|lease| lease.address),
@@ -51,35 +52,33 @@ impl Placement {
     }
 }
 
-/// What an instance has of a network that it is attached to.
+/// An instance's address and interface in a network that it is attached to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Lease {
     /// The network.
     pub network: Name,
-    /// Number of its link inside: `eth1`. It stays as long as the lease.
+    /// The interface number inside the pod, such as 1 for `eth1`. It is fixed for the life of the lease.
     pub number: u8,
-    /// Its address, unique in the network.
+    /// The instance's address, which is unique in the network.
     pub address: Ipv4Addr,
 }
 
-/// Whose an instance is. A container and a job may have the same name.
+/// The container or job that an instance belongs to. A container and a job may have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner<'a> {
-    /// A lone container's.
+    /// A standalone container.
     Container(&'a Name),
-    /// A job's.
     Job(&'a Name),
 }
 
 impl<'a> Owner<'a> {
-    /// Its name.
     pub fn name(self) -> &'a Name {
         match self {
             Self::Container(name) | Self::Job(name) => name,
         }
     }
 
-    /// What people call its instance: a container by its name, an instance of a job by the job's name and its slot, `web/3`.
+    /// Returns the instance's display name: a container's name, or a job's name and the slot, such as `web/3`.
     pub fn instance_name(self, placement: &Placement) -> String {
         match self {
             Self::Container(name) => name.to_string(),
@@ -88,15 +87,16 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// What the agent shall make of an instance.
+/// The desired lifecycle state of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Wanted {
-    /// Running (a lone container: whatever its spec's `power` says).
+    /// The instance should run. A standalone container follows the `power` field of its spec.
     Run,
-    /// Out of names and routes; still running for its last connections, then stopped by the agent itself.
+    /// The instance is removed from DNS and routes. It keeps running for its remaining connections, and the agent then stops it.
     Drain,
-    /// Stopped now and removed. The placement goes once the agent says it is gone, or its server is lost.
+    /// The instance is stopped immediately and removed. The placement is deleted once the agent reports it gone, or the server is
+    /// lost.
     Stop,
 }
 
@@ -108,131 +108,133 @@ pub struct JobPlan {
     /// Slots that have no running placement, and why.
     #[serde(default)]
     pub waiting: Vec<Waiting>,
-    /// The upgrade under way or last ended.
+    /// The upgrade in progress, or the last one that ended.
     #[serde(default)]
     pub rollout: Option<Rollout>,
-    /// Slots whose instances failed lately, for back-off.
+    /// The slots whose instances failed recently, for back-off.
     #[serde(default)]
     pub failures: Vec<SlotFailures>,
-    /// The latest failure, if a program ended: a sentence, then the last lines of its log. The log is removed with the instance.
+    /// The latest failure in which a program exited: a message, then the last lines of its log. They are kept here because the
+    /// log is removed with the instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// Where the volumes of slots are, in order of slots.
+    /// The servers that hold the slots' volumes, in slot order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<Home>,
-    /// Slots that have done their work and are not run again.
+    /// The slots that have run to completion and are not run again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub completed: Vec<Completed>,
 }
 
-/// A slot whose program ended well, in a job that runs to completion.
+/// A slot whose program exited with 0, in a job that runs to completion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Completed {
-    /// From 1.
+    /// The slot number, counted from 1.
     pub slot: u32,
-    /// What it ran: another revision is other work.
+    /// The revision that completed. Another revision counts as new work.
     pub revision: u32,
-    /// When that was noticed.
+    /// When the completion was observed.
     pub at: Timestamp,
 }
 
 /// The server that has the volumes of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Home {
-    /// From 1.
+    /// The slot number, counted from 1.
     pub slot: u32,
-    /// Where they are.
     pub server: Name,
-    /// When the first instance that used them was placed.
+    /// When the first instance that used the volumes was placed.
     pub since: Timestamp,
 }
 
-/// Where a deleted job has left data, so that each slot of a new job can return to its own. The API writes it with the deletion.
+/// The locations of a deleted job's data, so that each slot of a new job with the same name can return to its own data. The API
+/// writes it when the job is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedJob {
     /// When the job was deleted.
     pub deleted: Timestamp,
-    /// The servers of its slots.
+    /// The server of each slot.
     pub homes: Vec<Home>,
-    /// The names of its volumes, and the paths of its anonymous volumes and of the servers' directories.
+    /// The names of the job's volumes, and the paths of its anonymous volumes and host directories.
     pub sources: BTreeSet<String>,
 }
 
 /// A slot that could not be placed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Waiting {
-    /// From 1.
+    /// The slot number, counted from 1.
     pub slot: u32,
-    /// With counts: `3 servers: not enough memory (largest free: 11.2G on s3)`.
+    /// The reasons with server counts, such as `3 servers: not enough memory (largest free: 11.2G on s3)`.
     pub reasons: Vec<String>,
-    /// It waits for this container or job, not for a place.
+    /// The container or job that the slot is waiting for. If set, the slot is not waiting for a server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Name>,
-    /// The slot is in back-off after a failed instance. It does not wait for a place.
+    /// Whether the slot is in back-off after a failed instance. If so, it is not waiting for a server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
 }
 
-/// Failures of a slot's instances in a row.
+/// The consecutive failures of a slot's instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotFailures {
-    /// From 1.
+    /// The slot number, counted from 1.
     pub slot: u32,
-    /// In a row, without one becoming healthy between.
+    /// The number of failures since an instance of the slot was last healthy.
     pub count: u32,
-    /// The last one.
+    /// The time of the last failure.
     pub last: Timestamp,
 }
 
-/// An upgrade or rollback on its way.
+/// The progress of a job's upgrade or rollback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rollout {
-    /// The revision it goes to.
+    /// The target revision.
     pub to: u32,
-    /// The revision it came from, and goes back to when it fails.
+    /// The previous revision, which is restored if the upgrade fails.
     pub from: u32,
-    /// Where it stands.
+    /// The rollout's current state.
     pub state: RolloutState,
-    /// When it began.
+    /// When the rollout started.
     pub started: Timestamp,
-    /// When the last batch was begun.
+    /// When the latest batch started.
     pub last_batch: Timestamp,
-    /// When all new instances placed before were last found healthy after one of them had been on its way.
+    /// When all new instances placed so far last became healthy, after at least one had been starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Timestamp>,
-    /// The first batch has stayed healthy for the whole monitor time, so the others need not be waited for as long.
+    /// Whether the first batch stayed healthy for the whole monitor time. Later batches then need a shorter wait.
     #[serde(default)]
     pub proven: bool,
-    /// Why it failed, with the last log lines if there are any.
+    /// The reason for the failure, with the last log lines if there are any.
     #[serde(default)]
     pub message: Option<String>,
 }
 
-/// Where an upgrade stands.
+/// The state of a job's upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutState {
     /// Instances are being replaced.
     Running,
-    /// Every slot runs the new revision, healthy.
+    /// Every slot runs the new revision and is healthy.
     Done,
-    /// It failed; the old revision is being brought back.
+    /// The upgrade failed, and the old revision is being restored.
     RollingBack,
-    /// It failed, and every slot runs the old revision again.
+    /// The upgrade failed, and every slot runs the old revision again.
     RolledBack,
 }
 
-/// A lone container's part of the plan.
+/// A standalone container's part of the plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerPlan {
-    /// None while it waits for a place.
+    /// The placement, or `None` while the container is waiting for a server.
     pub placement: Option<Placement>,
-    /// Why it waits.
+    /// The reasons why the container is not placed.
     #[serde(default)]
     pub waiting: Vec<String>,
 }
 
-/// Pause before a failed slot is tried again: 0.25 s doubling to 30 s, so a broken image does not keep a cluster busy.
+/// Returns the delay before a failed slot is retried. It doubles from 0.25 s up to 30 s, so that a broken image does not keep the
+/// cluster busy.
 pub fn retry_delay(failures: u32) -> Span {
     Span(250u64.saturating_mul(1 << failures.saturating_sub(1).min(7)).min(30_000))
 }

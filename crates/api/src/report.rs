@@ -1,4 +1,5 @@
-//! Reports: what a server says it is. Written by its agent only; soft state, sent whole on every new session.
+//! Reports: the observed state of a server. Only the server's agent writes them. They are soft state, and are sent in full in
+//! every new session.
 
 use crate::{
     network::mesh::KeyReport,
@@ -12,50 +13,50 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All an agent says about its server.
+/// The complete observed state of one server, as its agent reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
-    /// Who speaks.
+    /// The reporting server.
     pub server: Name,
-    /// Generation of the assignment that this report answers to: everything in it has been begun.
+    /// The generation of the assignment that this report reflects. The agent has started work on everything in it.
     pub generation: u64,
-    /// Generation whose names and routes this server lives by: the latest that the kernel and the DNS server have.
+    /// The latest generation whose names and routes are active in the kernel and the DNS server.
     #[serde(default)]
     pub applied: u64,
-    /// Every instance present on the server, also those being removed. What is absent is gone.
+    /// Every instance on the server, including those being removed. An instance that is not listed no longer exists.
     pub instances: BTreeMap<InstanceId, InstanceReport>,
-    /// Image manifests whose content is here, by digest.
+    /// The digests of the image manifests whose content is on the server.
     #[serde(default)]
     pub images: Vec<String>,
-    /// Use of the server.
+    /// The server's resource usage.
     #[serde(default)]
     pub usage: ServerUsage,
-    /// Things that went wrong outside any instance, each a sentence.
+    /// Problems that do not belong to any instance, one message each.
     #[serde(default)]
     pub problems: Vec<String>,
-    /// Ports that programs of the server itself have, and that so cannot be published there.
+    /// The ports that the server's own processes use, which therefore cannot be published there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<HeldPort>,
-    /// How far it is with rotations of WireGuard keys.
+    /// The server's progress with WireGuard key rotations.
     #[serde(default)]
     pub keys: KeyReport,
-    /// How its part of each share and pool is.
+    /// The state of the server's part of each share and pool.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<Name, crate::volume::shared_storage::SourceReport>,
 }
 
-/// A port that a program of the server itself has.
+/// A port that one of the server's own processes uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct HeldPort {
-    /// Which.
+    /// The port number.
     pub port: u16,
-    /// Of which protocol.
+    /// The port's protocol.
     pub protocol: Protocol,
     /// The program's name.
     pub program: String,
 }
 
-/// What a server uses.
+/// The resource usage of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerUsage {
     /// Memory in use by everything on the machine.
@@ -64,80 +65,81 @@ pub struct ServerUsage {
     pub cpu_milli: u32,
     /// Free space below the state directory.
     pub disk_free: Bytes,
-    /// Names of the volumes on it.
+    /// The names of the volumes on the server.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
 }
 
-/// One instance as its agent sees it.
+/// The observed state of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceReport {
-    /// Where it stands.
+    /// The instance's lifecycle phase.
     pub phase: Phase,
-    /// Whether its checks pass. `Healthy` for one without checks as soon as it runs.
+    /// The result of the instance's health checks. An instance without checks is healthy as soon as it runs.
     pub health: Health,
-    /// A sentence about the phase or health: the error of a failed start, the last failed check.
+    /// Details about the phase or health, such as the error of a failed start or the last failed check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// Last lines of output, with `Failed` and while checks fail.
+    /// The last lines of output. Present in the phase `Failed` and while checks are failing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<String>,
-    /// Main process of the first container, in the server's own process numbering.
+    /// The PID of the first container's main process, in the server's PID namespace.
     #[serde(default)]
     pub pid: Option<u32>,
-    /// When the current run began.
+    /// When the current run started.
     #[serde(default)]
     pub started: Option<Timestamp>,
     /// Exit code of the last run that ended; 128 + signal number when killed by one.
     #[serde(default)]
     pub exit_code: Option<i32>,
-    /// Starts after the first.
+    /// The number of starts after the first.
     #[serde(default)]
     pub restarts: u32,
-    /// Restarts that had been asked for when it was last started. As long as there are more, the rest is about the run before.
+    /// The number of requested restarts when the instance last started. While more have been requested, the other fields describe
+    /// the previous run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<u32>,
-    /// Processes of the current run that were killed for want of memory. The main one is not among them while it runs.
+    /// The number of processes in the current run that the OOM killer has killed. The main process is not among them while the
+    /// instance runs.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub starved: u64,
-    /// Limits in force while it runs, of each container in the pod's order. Empty when nobody knows.
+    /// The limits in force while the instance runs, for each container in pod order. Empty if they are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<Limits>,
-    /// Checks of what it offers to others, by name, while it runs.
+    /// The results of the instance's service checks while it runs, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, CheckReport>,
-    /// The versions that it was started with, of the files whose change restarts it.
+    /// The versions that the instance started with, for the projected files whose change restarts it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub started_with: BTreeMap<String, u64>,
-    /// The agent could not write the new files, or could not tell the program of them. `message` says why.
+    /// Whether the agent failed to write new projected files or to notify the program of them. `message` has the reason.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undelivered: bool,
 }
 
-/// How a check went last.
+/// The latest result of a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckReport {
-    /// The verdict.
+    /// The check's status.
     pub state: CheckState,
-    /// Why it fails.
+    /// The reason why the check is failing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
 }
 
-/// What a check found, in Consul's words.
+/// The status of a check, with the same names as in Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckState {
-    /// It is well.
+    /// The check passes.
     Passing,
-    /// It works, and somebody should look at it.
+    /// The service works, but needs attention.
     Warning,
-    /// It fails, or has not passed yet.
+    /// The check fails, or has not passed yet.
     Critical,
 }
 
 impl CheckState {
-    /// `passing`, `warning`, `critical`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -153,7 +155,7 @@ const fn is_zero(number: &u64) -> bool {
 }
 
 impl InstanceReport {
-    /// Has its program run, now or before?
+    /// Whether the instance's program has ever run.
     pub const fn has_run(&self) -> bool {
         self.started.is_some()
             || self.exit_code.is_some()
@@ -161,56 +163,58 @@ impl InstanceReport {
             || matches!(self.phase, Phase::Running | Phase::Frozen)
     }
 
-    /// Has its program done what it was there for? One that shall always run is started again, and never says so.
+    /// Whether the program exited with 0 and stays stopped. An instance that must always run is restarted instead, and never
+    /// reports this.
     pub fn has_completed(&self) -> bool {
         self.phase == Phase::Exited && self.exit_code == Some(0)
     }
 
-    /// May names and routes lead here?
+    /// Whether the instance is running and healthy, so that DNS names and routes may point to it.
     pub fn is_ready(&self) -> bool {
         self.phase == Phase::Running && self.health == Health::Healthy
     }
 }
 
-/// Where an instance stands on its server.
+/// The lifecycle phase of an instance on its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// Known, waiting for its turn.
+    /// The instance is queued to start.
     Pending,
-    /// Its image is being fetched.
+    /// The image is being fetched.
     Pulling,
-    /// Its root file system, network and processes are being made.
+    /// The root file system, network and processes are being created.
     Starting,
-    /// Its program runs.
+    /// The program is running.
     Running,
-    /// All its processes are held still.
+    /// All of the instance's processes are frozen.
     Frozen,
-    /// Its program ended and will be started again after a pause.
+    /// The program exited, and will be restarted after a delay.
     BackOff,
-    /// It is being stopped.
+    /// The instance is being stopped.
     Stopping,
-    /// Stopped or ended; files kept.
+    /// The instance was stopped or has exited. Its files are kept.
     Exited,
-    /// It could not be started, or kept ending. The planner replaces it (job) or it stays (container).
+    /// The instance could not be started, or exited repeatedly. The planner replaces a job's instance, and a standalone container
+    /// stays in this phase.
     Failed,
 }
 
-/// Whether checks pass.
+/// The health of an instance, according to its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Health {
-    /// Not decided yet.
+    /// The checks have no result yet.
     Starting,
-    /// Checks pass, or there are none and it runs.
+    /// The checks pass, or the instance is running and has no checks.
     Healthy,
-    /// So many failures in a row.
+    /// A check has reached its threshold of consecutive failures.
     Unhealthy,
-    /// It runs on, and nothing leads to it until its readiness probe passes again.
+    /// The instance keeps running, but receives no traffic until its readiness probe passes again.
     Unready,
 }
 
-/// Use of one instance. Asked for by `stats` and `top`, never part of a report.
+/// The resource usage of one instance. `stats` and `top` request it, and it is never part of a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceStats {
     /// Memory charged to the pod, without reclaimable page cache.
@@ -219,33 +223,33 @@ pub struct InstanceStats {
     pub cpu_micros: u64,
     /// Processes and threads.
     pub pids: u32,
-    /// Bytes received and sent on its network interface.
+    /// Bytes received on the pod's network interface.
     pub received: Bytes,
-    /// Bytes sent.
+    /// Bytes sent on the pod's network interface.
     pub sent: Bytes,
-    /// Processes that were killed for want of memory.
+    /// The number of processes that the OOM killer has killed.
     #[serde(default)]
     pub starved: u64,
 }
 
-/// What one instance used between two looks of its agent, which remembers them for two hours.
+/// The resource usage of one instance over one sampling interval. The agent keeps samples for two hours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sample {
-    /// When the second look was.
+    /// The end of the sampling interval.
     pub at: Timestamp,
-    /// Processor time between the two, in thousandths of a core.
+    /// The average CPU usage during the interval, in thousandths of a core.
     pub cpu_milli: u32,
     /// Memory charged to the pod, without reclaimable page cache.
     pub memory: Bytes,
 }
 
-/// Use of one instance now, and before.
+/// The current and past resource usage of one instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceUse {
-    /// Now.
+    /// The current usage.
     #[serde(flatten)]
     pub now: InstanceStats,
-    /// Before, the oldest first, when that was asked for.
+    /// Past samples, oldest first, if they were requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
 }

@@ -1,7 +1,7 @@
-//! The stream that `exec`, `attach` and `run -it` speak after the HTTP upgrade, and the log line of `logs`.
+//! The framed stream that `exec`, `attach` and `run -it` use after the HTTP upgrade, and the line format of `logs`.
 //!
-//! A frame is one byte of kind, four bytes of length (big endian), and so many bytes. At most [`FRAME_MAX`] bytes a frame. Shims speak it
-//! with their agent too.
+//! A frame is a one-byte kind, a four-byte big-endian length, and a payload of at most [`FRAME_MAX`] bytes. Shims use the same
+//! frames with their agent.
 
 use crate::primitives::quantity::Timestamp;
 use schemars::JsonSchema;
@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 /// Value of the HTTP `Upgrade` header.
 pub const PROTOCOL: &str = "roost-stream/1";
-/// HTTP header in which a manager tells an agent whose request it passes on.
+/// The HTTP header in which a manager identifies the original caller of a request that it forwards to an agent.
 pub const CALLER_HEADER: &str = "roost-caller";
-/// Longest payload of one frame.
+/// The maximum payload of one frame, in bytes.
 pub const FRAME_MAX: usize = 64 * 1024;
 
 /// Kinds of frames.
@@ -26,24 +26,24 @@ pub enum FrameKind {
     Stderr = 2,
     /// Client to server: the terminal's size, columns and rows as two big-endian u16.
     Resize = 3,
-    /// Server to client, last: exit code as big-endian i32, then a sentence if there is more to say.
+    /// Server to client, as the last frame: the exit code as a big-endian i32, optionally followed by a message.
     Exit = 4,
     /// Server to client, last: JSON of [`crate::Error`].
     Error = 5,
     /// Client to server: a signal number, one byte.
     Signal = 6,
-    /// Server to client, of `attach`: so many bytes of output (big-endian u64) are left out here, since the client did not read them in
-    /// time. The log has their lines.
+    /// Server to client, for `attach`: the number of output bytes (big-endian u64) that were skipped because the client read too
+    /// slowly. The log still has them.
     Missed = 7,
-    /// Server to client, of `attach`, first: what one is connected to. One byte, [`OPENED_TERMINAL`] and [`OPENED_INPUT`].
+    /// Server to client, as the first frame of `attach`: one byte with the flags [`OPENED_TERMINAL`] and [`OPENED_INPUT`].
     Opened = 8,
-    /// Client to server, of `exec`: the command runs on when the client has gone.
+    /// Client to server, for `exec`: the command keeps running after the client disconnects.
     Detach = 9,
 }
 
 /// In [`FrameKind::Opened`]: the program has a terminal.
 pub const OPENED_TERMINAL: u8 = 1;
-/// In [`FrameKind::Opened`]: what is sent reaches the program.
+/// In [`FrameKind::Opened`]: the client's input reaches the program.
 pub const OPENED_INPUT: u8 = 2;
 
 impl FrameKind {
@@ -65,7 +65,7 @@ impl FrameKind {
     }
 }
 
-/// What to run in a container that runs.
+/// A request to run a command in a running container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExecRequest {
     /// Which container of the pod; the first when absent.
@@ -76,28 +76,28 @@ pub struct ExecRequest {
     /// Added to the container's environment.
     #[serde(default)]
     pub env: Vec<String>,
-    /// Instead of the container's user.
+    /// Overrides the container's user.
     #[serde(default)]
     pub user: Option<String>,
-    /// Instead of the container's directory.
+    /// Overrides the container's working directory.
     #[serde(default)]
     pub workdir: Option<String>,
-    /// With a terminal of this size (columns, rows).
+    /// Allocates a terminal of this size (columns, rows).
     #[serde(default)]
     pub terminal: Option<(u16, u16)>,
-    /// Standard input will be sent.
+    /// Whether the client sends standard input.
     #[serde(default)]
     pub stdin: bool,
-    /// Nobody waits for it: it runs on by itself, without input, and its output is thrown away. The answer comes when it has begun.
+    /// Runs the command in the background, without input and with its output discarded. The response is sent once it has started.
     #[serde(default)]
     pub detached: bool,
-    /// With every right that root of the server has, whatever the container has.
+    /// Runs the command with all privileges of root on the server, regardless of the container's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub privileged: bool,
 }
 
 impl ExecRequest {
-    /// This command, as the container's own program would run it.
+    /// Creates a request that runs the command with the container's own user, environment and working directory.
     pub const fn new(container: crate::Name, command: Vec<String>) -> Self {
         Self {
             container: Some(container),
@@ -113,58 +113,58 @@ impl ExecRequest {
     }
 }
 
-/// Which part of the files of a container.
+/// Selects the files to copy from or to a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ArchiveQuery {
-    /// Absolute path in the container: of what is to be packed, or of the directory to unpack into.
+    /// The absolute path in the container: the file or directory to pack, or the directory to unpack into.
     pub path: String,
     /// Which container of the pod; the first when absent.
     #[serde(default)]
     pub container: Option<crate::Name>,
-    /// What is to be packed is what a link at the path's end leads to.
+    /// If the path is a symbolic link, packs its target.
     #[serde(default)]
     pub follow: bool,
-    /// What is mounted in there stays empty: only the container's own files are packed.
+    /// Packs only the container's own files, and leaves mount points empty.
     #[serde(default)]
     pub own: bool,
 }
 
-/// A file or directory of a container that is not as in its image.
+/// A file or directory in a container that differs from the image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileChange {
     /// Absolute path in the container.
     pub path: String,
-    /// What became of it.
+    /// The kind of change.
     pub kind: ChangeKind,
 }
 
-/// What became of a file.
+/// How a file differs from the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// The image has none of that name.
+    /// The image has no file at this path.
     Added,
-    /// Its content, owner or rights; of a directory also what is in it.
+    /// The content, owner or permissions changed. For a directory, changed entries count too.
     Changed,
-    /// It is gone.
+    /// The file was deleted.
     Deleted,
 }
 
-/// Which container of a pod.
+/// Selects one container of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerQuery {
-    /// Its name; the first when absent.
+    /// The container's name. Default: the first container.
     #[serde(default)]
     pub container: Option<crate::Name>,
 }
 
-/// How to be connected to a program that runs.
+/// A request to attach to a running container's program.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttachRequest {
     /// Which container of the pod; the first when absent.
     #[serde(default)]
     pub container: Option<crate::Name>,
-    /// All it has said, from the first byte on; else from the line on that it is just saying.
+    /// Sends all output from the first byte. Otherwise output starts at the current line.
     #[serde(default)]
     pub whole: bool,
 }
@@ -172,39 +172,40 @@ pub struct AttachRequest {
 /// Which log lines to send.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogQuery {
-    /// Go on with new lines until its program has ended for good.
+    /// Keeps sending new lines until the program has exited and will not be restarted.
     #[serde(default)]
     pub follow: bool,
     /// Only lines at or after this time.
     #[serde(default)]
     pub since: Option<Timestamp>,
-    /// Only the last so many of those.
+    /// Sends only this many of the last matching lines.
     #[serde(default)]
     pub tail: Option<usize>,
     /// Which container of the pod; the first when absent.
     #[serde(default)]
     pub container: Option<crate::Name>,
-    /// Of a job's instance that is gone: of the one before the one that is there.
+    /// For a job: selects the removed instance that preceded the slot's current one.
     #[serde(default)]
     pub previous: bool,
-    /// Of a job: the instance with this id. During an upgrade a slot has two. Default: the one that serves, else the newest.
+    /// For a job: selects the instance with this id, since a slot has two during an upgrade. Default: the ready one, or else the
+    /// newest.
     #[serde(default)]
     pub instance: Option<crate::InstanceId>,
 }
 
-/// One line of a container's output, or a part of one. The stored form is one JSON object a line as well.
+/// One line of a container's output, or a part of one. Log files store the same JSON, one object per line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
-    /// When it was read from the container, to its end.
+    /// The time at which the end of the line was read from the container.
     #[serde(rename = "t")]
     pub at: Timestamp,
-    /// From standard error?
+    /// Whether the line came from standard error.
     #[serde(rename = "e", default, skip_serializing_if = "std::ops::Not::not")]
     pub stderr: bool,
     /// The line without its line feed; invalid UTF-8 replaced.
     #[serde(rename = "m")]
     pub message: String,
-    /// It goes on: the next of the same stream is its next part. Of a line that is not finished, or of a very long one.
+    /// Whether the line continues in the next entry of the same stream. This happens for unfinished and very long lines.
     #[serde(rename = "p", default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
 }

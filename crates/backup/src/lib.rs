@@ -1,10 +1,10 @@
-//! Saves trees of files to a restic repository and restores them, with restic as a child process.
+//! Saves directory trees to a restic repository and restores them, with restic as a child process.
 //!
-//! Everything here blocks, and may hang on a dead mount. So the agent runs it in a [`worker`] process, which it can kill.
+//! Everything here blocks, and may hang on a dead mount. The agent therefore runs it in a [`worker`] process, which it can kill.
 //!
 //! *Invariant:* restic reads and writes only a private scratch directory. Restored data leaves it only after it has matched the
-//! manifest that was made when it was saved, whatever restic's exit code said. A manifest covers a whole volume, so single files
-//! are verified by restic instead, against the hashes in the repository.
+//! manifest that was recorded when it was saved, regardless of restic's exit code. A manifest covers a whole volume, so single
+//! files are verified by restic instead, against the hashes in the repository.
 
 mod local_fs;
 mod merge_files;
@@ -17,10 +17,10 @@ pub mod worker;
 pub use repository::Repository;
 pub use scratch::{Index, Scratch};
 
-/// Hears what is being done.
+/// A callback that receives progress messages.
 pub type Progress<'a> = &'a dyn Fn(String);
 
-/// Makes an error of the form "cannot {what}: {cause}".
+/// Returns a function that wraps a cause in an error of the form "cannot {what}: {cause}".
 pub fn cannot<E: std::fmt::Display>(what: impl std::fmt::Display) -> impl Fn(E) -> api::Error {
     move |cause| api::Error::failed(api::error::sanitise_message(format!("cannot {what}: {cause}")))
 }

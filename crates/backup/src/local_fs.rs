@@ -8,7 +8,7 @@ pub fn create_private_dir(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Makes one tree equal to another, and waits until it is on disk.
+/// Makes the tree `to` identical to `from`, and syncs it to disk.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut copy = LocalCopy::new(from, to)?;
     copy.round().and_then(|()| copy.flush())

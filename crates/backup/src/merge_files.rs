@@ -22,7 +22,7 @@ use std::{
 
 /// The name of the restored file or directory inside a staging directory.
 const ENTRY: &str = "entry";
-/// The deepest nesting of directories that is merged. A saved volume has no more.
+/// The maximum directory depth that is merged. A saved volume is never deeper.
 const DEPTH_MAX: usize = 256;
 
 /// An open directory.
@@ -97,7 +97,7 @@ impl<'a> TreeEntry<'a> {
     }
 }
 
-/// Brings a directory onto the volume's file system, so that its entries can be renamed into place.
+/// Moves or copies a directory to the volume's file system, so that its entries can be renamed into place.
 fn stage(fetched: &Path, staged: &Path) -> io::Result<Directory> {
     match fs::rename(fetched, staged) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(fetched, staged)?,
@@ -112,7 +112,7 @@ struct Merger {
 }
 
 impl Merger {
-    /// A file never replaces a directory, and a directory never replaces a file.
+    /// Merges one entry into the volume. A file never replaces a directory, and a directory never replaces a file.
     fn merge_entry(&mut self, from: &Path, to: &Path, depth: usize) -> io::Result<()> {
         let is_directory = from.symlink_metadata()?.is_dir();
         let existing = match to.symlink_metadata() {

@@ -1,4 +1,4 @@
-//! The operations on a repository. Those that only read take no lock, so they work on a read-only or full disk.
+//! Operations on a restic repository. Read-only operations take no lock, so they work on a read-only or full disk.
 
 use crate::{Progress, cannot, restic::Restic};
 use api::{
@@ -8,7 +8,7 @@ use api::{
 use serde::Deserialize;
 use std::{fs, path::Path};
 
-/// Fewest characters in the passphrase of a new repository.
+/// The minimum number of characters in the passphrase of a new repository.
 const PASSPHRASE_MIN: usize = 12;
 
 /// A restic repository.
@@ -41,13 +41,15 @@ impl Repository {
         format!("cannot {verb} the repository {}", self.access.repository)
     }
 
-    /// Creates it unless it exists. No run calls this: it would fill the empty mount point of a disk that has vanished.
+    /// Creates the repository unless it exists. Backup runs never call this, because it would fill the empty mount point of a
+    /// missing disk.
     pub(crate) fn create(&self) -> Result<()> {
         let Err(unopened) = self.list() else { return Ok(()) };
         match self.directory() {
             Some(path) if path.join("config").exists() => Err(unopened),
             Some(path) => self.create_in(path),
-            // restic's exit code does not tell a missing repository from a wrong passphrase. It never overwrites one.
+            // restic's exit code does not distinguish a missing repository from a wrong passphrase. `init` is safe, because it
+            // never overwrites a repository.
             None => self.init().map_err(|error| Error { details: [unopened.details, error.details].concat(), ..error }),
         }
     }
@@ -61,7 +63,7 @@ impl Repository {
             return Err(Error::conflict(format!("{} is neither an empty directory nor a restic repository", path.display())));
         }
         self.init().inspect_err(|_| {
-            // Only empty directories go: somebody else may have made a repository here meanwhile.
+            // Remove only empty directories, because another process may have created a repository here in the meantime.
             let packs = fs::read_dir(path.join("data")).into_iter().flatten().flatten().map(|entry| entry.path());
             let folders = ["data", "index", "keys", "locks", "snapshots"].map(|name| path.join(name));
             packs.chain(folders).chain((!existed).then(|| path.to_owned())).for_each(|made| drop(fs::remove_dir(made)));
@@ -75,7 +77,7 @@ impl Repository {
         self.restic.output(&["init"], &self.failure("open or create")).map(drop)
     }
 
-    /// Its snapshots.
+    /// Lists the repository's snapshots.
     pub fn list(&self) -> Result<Vec<ResticSnapshot>> {
         if let Some(path) = self.directory().filter(|path| !path.join("config").exists()) {
             return Err(Error::not_found(format!("there is no repository in {}: is its disk mounted?", path.display())));
@@ -84,7 +86,8 @@ impl Repository {
         Ok(serde_json::from_slice::<Option<_>>(&text).map_err(cannot("read restic's list of snapshots"))?.unwrap_or_default())
     }
 
-    /// Runs a command that takes a lock, and once more if a dead process had left one. restic removes only stale locks.
+    /// Runs a command that takes a lock. If it fails while locks exist, unlocks the repository and retries once. restic removes
+    /// only stale locks.
     fn run_with_lock(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
         let Err(error) = self.restic.run(arguments, failure, each) else { return Ok(()) };
         if self.restic.output(&["list", "locks", "--no-lock", "--quiet"], failure).unwrap_or_default().is_empty() {
@@ -109,7 +112,8 @@ impl Repository {
         let arguments: Vec<_> = ["backup", "--json", "--force", "--host", host].into_iter().chain(tags).chain(["."]).collect();
         let saved = self.run_with_lock(&arguments, &failure, &mut each);
         match (saved, id) {
-            // restic keeps a snapshot that lacks unreadable files. It must not pass for a restore point.
+            // restic keeps a snapshot even if it could not read some files. Delete it, so that it is not mistaken for a restore
+            // point.
             (Err(error), Some(partial)) => self.forget(&[partial]).and(Err(error)),
             (saved, id) => saved.and(id.ok_or_else(|| Error::failed(failure))),
         }
@@ -120,7 +124,7 @@ impl Repository {
         self.run_with_lock(&["check", "--read-data", "--quiet"], &failure, &mut |_| {})
     }
 
-    /// A file of one line in a snapshot.
+    /// Reads a file from a snapshot. The file must have only one line, because line ends are dropped.
     pub(crate) fn read(&self, snapshot: &str, file: &str) -> Result<Vec<u8>> {
         self.restic.output(&["dump", "--no-lock", "--quiet", snapshot, &format!("/{file}")], &self.failure("read from"))
     }
@@ -133,9 +137,10 @@ impl Repository {
         self.restic.output(&arguments.collect::<Vec<_>>(), &self.failure("restore from")).map(drop)
     }
 
-    /// Restores one file or directory into the scratch directory, and reads it again. A path that the snapshot lacks is no error.
+    /// Restores one file or directory into the scratch directory, and has restic verify it. A path that the snapshot lacks is not
+    /// an error.
     pub(crate) fn restore_path(&self, snapshot: &str, path: &str) -> Result<()> {
-        // restic reads the path as a pattern.
+        // Escape the path, because restic treats it as a pattern.
         let literal: String = path.chars().flat_map(|c| "\\*?[]".contains(c).then_some('\\').into_iter().chain([c])).collect();
         let arguments = ["restore", "--no-lock", "--quiet", "--verify", "--target=.", snapshot, &format!("--include=/{literal}")];
         self.restic.output(&arguments, &self.failure("restore from")).map(drop)

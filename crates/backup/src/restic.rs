@@ -1,4 +1,4 @@
-//! Runs restic. Secrets reach it as files in memory, never as arguments or variables.
+//! Runs restic. Secrets are passed as in-memory files, never as arguments or environment variables.
 
 use crate::cannot;
 use api::{
@@ -22,12 +22,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Lines of restic's standard error that an error shows.
+/// The maximum number of lines from restic's standard error that an error shows.
 const MAX_STDERR_LINES: usize = 5;
-/// The variables that restic inherits. Others could name another repository or passphrase.
+/// The environment variables that restic inherits. Others could select a different repository or passphrase.
 const INHERITED_VARIABLES: [&str; 7] =
     ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSH_AUTH_SOCK"];
-/// ssh asks nobody, and notices a dead server.
+/// The ssh command for SFTP repositories. It never prompts, and detects a dead server.
 const SSH: &str = "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o ServerAliveCountMax=8";
 
 /// restic, set up for one repository.
@@ -36,12 +36,13 @@ pub struct Restic {
     variables: Vec<(&'static str, String)>,
     secrets: Vec<File>,
     scratch: PathBuf,
-    /// Where ssh writes its messages. restic would pass them on, but it can exit before it has read them.
+    /// The file that ssh logs to. restic would relay ssh's messages, but it can exit before it has read them.
     ssh_log: Option<String>,
 }
 
 impl Restic {
-    /// The cache is in `scratch`, so no earlier session can hide damage to the repository.
+    /// Configures restic for a repository. Its cache is in `scratch`, so that no earlier session's cache can hide damage to the
+    /// repository.
     pub fn new(access: &Access, scratch: &Path) -> Result<Self> {
         let mut restic =
             Self { options: Vec::new(), variables: Vec::new(), secrets: Vec::new(), scratch: scratch.to_owned(), ssh_log: None };
@@ -65,7 +66,8 @@ impl Restic {
         Ok(restic)
     }
 
-    /// The path of a new file in memory. It leads through this process, because ssh closes the descriptors that it inherits.
+    /// Creates an in-memory file with this text and returns its path. The path is in this process's `/proc` entry, because ssh
+    /// closes inherited descriptors.
     fn create_memory_file(&mut self, text: &str) -> Result<String> {
         let mut file = File::from(memfd_create(c"secret", MFdFlags::MFD_CLOEXEC).map_err(cannot("make a file in memory"))?);
         let written = file.set_permissions(Permissions::from_mode(0o600)).and_then(|()| writeln!(file, "{text}"));
@@ -88,7 +90,8 @@ impl Restic {
         command
     }
 
-    /// Runs it, and passes on each line of its output. Every exit code but 0 is `failure`, also the 3 of a partly read source.
+    /// Runs restic, and calls `each` with every line of its output. Any non-zero exit code gives the error `failure`, including 3
+    /// for a partly read source.
     pub fn run(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
         let mut child = self.command(arguments).spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Error::failed("restic is not installed").hint("install it: apt install restic"),
@@ -106,7 +109,7 @@ impl Restic {
         if status.success() { Ok(()) } else { Err(Error { details, ..Error::failed(failure) }) }
     }
 
-    /// What ssh has said since the last call: the first and the last line, without its frames of `@`.
+    /// Returns the first and last lines that ssh has logged since the previous call, without their `@` borders.
     fn take_ssh_log(&self) -> Vec<String> {
         let Some(log) = &self.ssh_log else { return Vec::new() };
         let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
@@ -116,7 +119,7 @@ impl Restic {
         [said.next(), said.next_back()].into_iter().flatten().map(|line| sanitise_message(format!("ssh: {line}"))).collect()
     }
 
-    /// Runs it, and returns its output without the ends of lines.
+    /// Runs restic, and returns its output without line ends.
     pub fn output(&self, arguments: &[&str], failure: &str) -> Result<Vec<u8>> {
         let mut all = Vec::new();
         self.run(arguments, failure, &mut |line| all.extend(line)).map(|()| all)
@@ -127,7 +130,7 @@ fn lines(pipe: Option<impl Read>) -> impl Iterator<Item = Vec<u8>> {
     pipe.into_iter().flat_map(|pipe| BufReader::new(pipe).split(b'\n').map_while(io::Result::ok))
 }
 
-/// The first lines. The rest is read too, so that restic never waits.
+/// Returns the first lines of restic's standard error. The rest is drained, so that restic never blocks.
 fn read_stderr(pipe: Option<impl Read>) -> Vec<String> {
     let mut all = lines(pipe).filter(|line| !line.is_empty());
     let first = all.by_ref().take(MAX_STDERR_LINES).map(|line| sanitise_message(String::from_utf8_lossy(&line).trim())).collect();

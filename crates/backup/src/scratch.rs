@@ -1,4 +1,4 @@
-//! The scratch directory: data on its way into a snapshot, or out of one.
+//! The scratch directory, which stages data for a restic snapshot or from one.
 
 use crate::{
     Progress, cannot,
@@ -26,17 +26,17 @@ use std::{
 };
 use treesync::{LocalCopy, Manifest, Trees};
 
-/// The file of a snapshot that describes it.
+/// The name of the file in each snapshot that holds its [`Index`].
 const INDEX_FILE: &str = "roost.json";
-/// A restore leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes. On a fuller disk the agent stops containers.
+/// A restore leaves the disk size divided by this number free, up to [`RESERVE_MAX`] bytes. On a fuller disk the agent stops
+/// containers.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-/// What a snapshot says about itself.
+/// The description that each snapshot stores: its format version, its contents, and a manifest for each item.
 #[derive(Serialize, Deserialize)]
 pub struct Index {
     format: u32,
-    /// What it holds.
     pub contents: Contents,
     items: BTreeMap<String, Manifest>,
     #[serde(skip)]
@@ -52,10 +52,9 @@ impl Index {
 
 /// A scratch directory and its repository. The caller removes the directory.
 pub struct Scratch {
-    /// The repository.
     pub repository: Repository,
     pub(crate) data: PathBuf,
-    /// The birth time of the directory that each item was copied from.
+    /// The creation time of the directory that each item was copied from.
     births: BTreeMap<String, u64>,
 }
 
@@ -67,13 +66,14 @@ impl Scratch {
         Ok(Self { repository: Repository::new(access, directory)?, data, births: BTreeMap::new() })
     }
 
-    /// The path of an item.
+    /// Returns the path of an item in the scratch directory. Fails if the item would point outside it.
     pub fn item_path(&self, item: &str) -> Result<PathBuf> {
         let is_inside = Path::new(item).components().all(|part| matches!(part, Component::Normal(_)));
         is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} leads out of the backup")))
     }
 
-    /// A container may have no files yet. A missing volume is noticed when the copy is saved.
+    /// Prepares a local copy of each tree, and skips missing ones because a container may have no files yet. A missing volume is
+    /// detected by [`Self::save`].
     pub(crate) fn prepare_copies(&mut self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
         self.births.extend(trees.iter().filter_map(|(item, from)| Some((item.clone(), stats::birth_time(from)?))));
         let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
@@ -147,7 +147,7 @@ impl Scratch {
         items().try_for_each(|(item, manifest)| self.verify(item, manifest))
     }
 
-    /// Restores one file or directory into the volume whose top is `to`. Nothing else is downloaded.
+    /// Restores one file or directory into the volume whose root is `to`. Nothing else is downloaded.
     pub(crate) fn merge(&self, index: &Index, files: &Files, to: &Path) -> Result<Merged> {
         let (item, Files { volume, from, .. }) = (contents::volume(&files.volume), files);
         self.repository.restore_path(&index.snapshot, &format!("{item}/{from}"))?;
@@ -174,20 +174,21 @@ impl Scratch {
         (size.0 <= free.0).then_some(()).ok_or_else(full)
     }
 
-    /// The cluster's state, once it is fetched.
+    /// Reads the manager's saved state, which must have been fetched already.
     pub fn state(&self) -> Result<ManagerState> {
         let text = fs::read(self.item_path(STATE)?).map_err(cannot("read the cluster's state"))?;
         serde_json::from_slice(&text).map_err(cannot("read the cluster's state"))
     }
 
-    /// Moves something that was fetched to its place. A container that never ran has no files, so it may be absent.
+    /// Moves a fetched item to its destination. A missing item is skipped, because a container that never ran has no files.
     pub fn install(&self, item: &str, to: &Path, replace: bool) -> Result<()> {
         let from = self.item_path(item)?;
         if from.exists() { install(&from, to, replace).map_err(cannot(format!("restore {item}"))) } else { Ok(()) }
     }
 }
 
-/// What is replaced is a mount point or subvolume. It has to stay, and is made equal to the data.
+/// Moves a tree to `to`. With `replace`, the data is synced into `to` instead, because it is a mount point or subvolume that must
+/// stay in place.
 fn install(from: &Path, to: &Path, replace: bool) -> io::Result<()> {
     if replace {
         return copy(from, &to.canonicalize()?);

@@ -1,4 +1,4 @@
-//! Measures the volumes of a snapshot, so that retention can notice when one loses its data.
+//! Measures the volumes of a snapshot, so that retention can detect when one loses its data.
 
 use api::{
     Bytes,
@@ -10,7 +10,7 @@ use treesync::Manifest;
 /// Bytes of a manifest's digest that a tag keeps.
 const DIGEST_BYTES: usize = 8;
 
-/// What the manifests tell about each volume. Snapshots of every release have them.
+/// Returns each volume's statistics as derived from the manifests, which the snapshots of every release contain.
 pub fn from_manifests(contents: &contents::Contents, items: &BTreeMap<String, Manifest>) -> Vec<VolumeStats> {
     let stats = |name: &String| {
         let manifest = items.get(&contents::volume(name))?;

@@ -20,7 +20,7 @@ use std::{
 };
 use treesync::LocalCopy;
 
-/// Works until its input ends, which also interrupts a task.
+/// Runs tasks until standard input ends, which also interrupts the current task.
 pub fn run(directory: &Path) -> Result<()> {
     let (sender, lines) = mpsc::sync_channel(1);
     std::thread::spawn(move || {

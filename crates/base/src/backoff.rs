@@ -1,8 +1,8 @@
-//! Pauses between tries: doubling, bounded, with a known sequence.
+//! Exponential backoff for retries, with an upper limit and no jitter.
 
 use std::time::Duration;
 
-/// Pauses `first`, twice that, … up to `most`; back to `first` after [`Backoff::reset`].
+/// A sequence of retry delays that starts at `first` and doubles up to `max`. [`Backoff::reset`] restarts it.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -11,24 +11,24 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Doubling from `first` to `most`.
+    /// Creates a backoff whose delay doubles from `first` up to `max`.
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self { first, max, tries: 0 }
     }
 
-    /// The next pause.
+    /// Returns the next delay and counts one more attempt.
     pub fn next_delay(&mut self) -> Duration {
         let factor = 1u32.checked_shl(self.tries.min(20)).unwrap_or(u32::MAX);
         self.tries = self.tries.saturating_add(1);
         self.first.saturating_mul(factor).min(self.max)
     }
 
-    /// Tries since the last success.
+    /// Returns the number of attempts since the last reset.
     pub const fn tries(&self) -> u32 {
         self.tries
     }
 
-    /// It worked: begin again at `first`.
+    /// Resets the delay to its initial value. Call it after a success.
     pub const fn reset(&mut self) {
         self.tries = 0;
     }

@@ -1,4 +1,4 @@
-//! The one door to clock and randomness. `clippy.toml` bans every other, so that tests can put another world behind it.
+//! The only access to clocks and randomness. `clippy.toml` bans direct calls elsewhere, so that tests can control them.
 
 use std::{
     sync::{
@@ -8,45 +8,48 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-/// Milliseconds that tests add to the wall clock.
+/// The number of milliseconds that tests have added to the wall clock.
 static SHIFT: AtomicU64 = AtomicU64::new(0);
 
-/// Milliseconds since 1970-01-01 UTC.
+/// Returns the wall-clock time in milliseconds since the Unix epoch.
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
 pub fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX).saturating_add(SHIFT.load(Ordering::Relaxed))
 }
 
-/// Milliseconds since the Unix epoch as the wall clock had it when this was first asked, and counted on from there: never set back or
-/// ahead. For comparing what one process has seen.
+/// Returns milliseconds since the Unix epoch on a monotonic clock. It reads the wall clock on the first call and ignores later
+/// adjustments, so use it only to compare times within one process.
 pub fn steady_millis() -> u64 {
     static BEGIN: OnceLock<(Instant, u64)> = OnceLock::new();
     let (begin, millis) = BEGIN.get_or_init(|| (instant(), now_millis()));
     millis.saturating_add(u64::try_from(begin.elapsed().as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Milliseconds since the machine started, including suspension. All processes read the same, and nobody can set it.
+/// Returns the milliseconds since the machine booted, including time suspended. This clock is the same for all processes and
+/// cannot be set.
 pub fn boot_millis() -> u64 {
     let since = nix::time::ClockId::CLOCK_BOOTTIME.now().map_or(Duration::ZERO, Duration::from);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A monotonic point in time, for measuring how long something took.
+/// Returns the current monotonic time, for measuring durations.
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
 pub fn instant() -> Instant {
     Instant::now()
 }
 
-/// The clock that timers run by. Tests may pause and advance it together with them.
+/// Returns the current time on Tokio's timer clock, which tests can pause and advance.
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
 pub fn timer() -> tokio::time::Instant {
     tokio::time::Instant::now()
 }
 
-/// When something that is looked at every `period` is looked at next: a whole number of periods after a moment that the process has in
-/// common, at least half a period from now. So looks of equal or related periods wake the process once, and not one after the other: to
-/// be woken costs an idle server more than most looks do.
+/// Returns the next deadline for a task that runs every `period`. It is at least half a period from now, and a whole number of
+/// periods after a process-wide origin.
+///
+/// Tasks with equal or related periods therefore wake the process together. On an idle server, a wake-up costs more than most of
+/// those tasks do.
 pub fn next_tick(period: Duration) -> tokio::time::Instant {
     static BEGIN: OnceLock<tokio::time::Instant> = OnceLock::new();
     let now = timer();
@@ -56,12 +59,12 @@ pub fn next_tick(period: Duration) -> tokio::time::Instant {
     now + period / 2 + left
 }
 
-/// Moves the wall clock forward by so many milliseconds, for tests of expiry in a process of their own.
+/// Advances the wall clock by `millis`, for tests of expiry. It affects the whole process, so such a test needs its own.
 pub fn shift_clock(millis: u64) {
     SHIFT.fetch_add(millis, Ordering::Relaxed);
 }
 
-/// So many bytes from the operating system's generator, fit for keys and tokens.
+/// Returns `N` cryptographically secure random bytes, suitable for keys and tokens.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     use rand::Rng as _;
     let mut bytes = [0; N];
@@ -70,7 +73,7 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// A seed for a generator that decisions are made with.
+/// Returns a random seed for a pseudo-random generator.
 pub fn seed() -> u64 {
     u64::from_le_bytes(random_bytes())
 }

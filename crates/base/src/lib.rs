@@ -1,7 +1,7 @@
-//! What could have been in the standard library: clock and randomness behind one door, supervised tasks, the reconcile
-//! loop, back-off, the undo stack, names of signals, directories that no path leads out of, and text for people.
+//! General utilities: the only access to clocks and randomness, supervised tasks, the reconcile loop, backoff, an undo stack,
+//! signal names, path resolution confined to a directory, and terminal output.
 //!
-//! *Invariant:* knows nothing of containers, servers or the API. Under 1,500 lines for ever.
+//! *Invariant:* this crate has no code about containers, servers or the API, and stays under 1,500 lines.
 
 pub mod backoff;
 pub mod env;

@@ -1,20 +1,22 @@
-//! The reconcile loop: woken by time or by a signal, never by the signal's content; never two at once.
+//! The reconcile loop. It runs a function periodically and whenever a signal fires, and never runs it twice concurrently. The
+//! signal carries no data.
 
 use crate::{backoff::Backoff, env, supervise::Signal};
 use std::{future::Future, time::Duration};
 
-/// What one look came to.
+/// The result of one reconcile pass, which decides when the next one runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Everything is as it should be, or will be without us. Look again at the next wake or period.
+    /// No further action is needed. The next pass runs at the next wake-up or period.
     Done,
-    /// Look again after this time at the latest.
+    /// The next pass must run after this delay at the latest.
     RequeueAfter(Duration),
-    /// It failed and was logged: look again after a pause that grows.
+    /// The pass failed and has logged its error. It is retried with backoff.
     Failed,
 }
 
-/// Looks for ever: at once, then after each wake, and about every `period` ([`env::next_look`]).
+/// Calls `reconcile` in an endless loop: immediately, after each wake-up of `signal`, and about every `period`
+/// ([`env::next_tick`]).
 pub async fn run<F, Fut>(signal: &Signal, period: Duration, mut reconcile: F) -> Result<(), String>
 where
     F: FnMut() -> Fut,

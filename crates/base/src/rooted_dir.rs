@@ -1,5 +1,5 @@
-//! A directory whose files strangers wrote: every path is resolved by the kernel as if the directory were `/` (openat2(2),
-//! `RESOLVE_IN_ROOT`), so that no link leads out of it, absolute or climbing, also while links change.
+//! Safe access to a directory with untrusted content. The kernel resolves every path as if the directory were `/` (openat2(2),
+//! `RESOLVE_IN_ROOT`), so no absolute or `..` symlink escapes it, even while links are being changed.
 
 use nix::{
     errno::Errno,
@@ -11,24 +11,24 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// How often a look is repeated when something was renamed meanwhile (openat2(2), EAGAIN).
+/// How often a lookup is retried when a concurrent rename makes openat2(2) fail with `EAGAIN`.
 const MAX_RETRIES: u32 = 8;
 
-/// A directory that is `/` to every path.
+/// An open directory in which all paths are resolved as if it were `/`.
 pub struct Root(OwnedFd);
 
 impl Root {
-    /// Opens it; the path to it is the caller's own, and resolved as any other.
+    /// Opens a directory as a root. `path` itself is trusted and is resolved normally.
     pub fn open(path: &Path) -> nix::Result<Self> {
         open(path, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty()).map(Self)
     }
 
-    /// Opens something in it; links are followed, within it.
+    /// Opens a path inside the root. Symlinks are followed, but cannot leave the root.
     pub fn open_in(&self, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
         open_in(&self.0, path, flags)
     }
 
-    /// Where a path leads in it, when all links are followed.
+    /// Resolves all symlinks in `path`, and returns the result relative to the root.
     pub fn resolve(&self, path: &Path) -> nix::Result<PathBuf> {
         let name =
             |file: &OwnedFd| nix::fcntl::readlink(format!("/proc/self/fd/{}", file.as_raw_fd()).as_str()).map(PathBuf::from);
@@ -37,7 +37,7 @@ impl Root {
     }
 }
 
-/// Opens something in a directory that is open, as if that were `/`.
+/// Opens `path` inside the open directory `root`, as if that directory were `/`.
 pub fn open_in(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let how =
@@ -52,7 +52,8 @@ pub fn open_in(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedF
     result
 }
 
-/// A path below a root as somebody wrote it, without `.`, `..` and slashes at its ends; empty for the root.
+/// Normalises a path lexically and makes it relative, by resolving `.` and `..` and dropping outer slashes. The root becomes the
+/// empty path.
 pub fn relative(path: &(impl AsRef<Path> + ?Sized)) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in path.as_ref().components() {

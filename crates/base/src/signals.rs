@@ -1,13 +1,13 @@
-//! Signals as people and images write them. Pure.
+//! Parses signal names and numbers as users and images write them.
 
 use nix::sys::signal::Signal;
 
-/// First real-time signal that a program may use: glibc keeps 32 and 33 for itself (signal(7)).
+/// The first real-time signal that a program may use. glibc reserves 32 and 33 (signal(7)).
 pub const SIGRTMIN: i32 = 34;
-/// Last real-time signal (signal(7)).
+/// The last real-time signal (signal(7)).
 const SIGRTMAX: i32 = 64;
 
-/// The number of a signal written as `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3` or `RTMAX-1`.
+/// Parses a signal such as `SIGTERM`, `TERM`, `15`, `SIGRTMIN+3` or `RTMAX-1` into its number.
 pub fn number(text: &str) -> Option<i32> {
     let upper = text.trim().to_ascii_uppercase();
     if let Ok(number) = upper.parse::<i32>() {

@@ -1,8 +1,9 @@
-//! Text for whoever started this program. The macros of the standard library end the program when nobody takes it any more (`| head`).
+//! Writes to standard output and standard error without panicking. `println!` and `eprintln!` panic when the reader has gone, as
+//! with `| head`.
 
 use std::io::{self, ErrorKind, Write as _};
 
-/// Writes to standard output. A reader that went away is not an error.
+/// Writes text to standard output. A broken pipe is not an error.
 pub fn print(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -11,7 +12,7 @@ pub fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// Writes a line to standard error. That nobody takes it changes nothing about what was done.
+/// Writes a line to standard error. Write errors are ignored, because they do not change the command's outcome.
 pub fn note(line: &str) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }

@@ -1,4 +1,5 @@
-//! Supervised tasks: the only place that spawns. A component that ends takes its whole scope down, and says so.
+//! Supervised async tasks. This is the only module that spawns tasks. If a component exits, its whole scope stops and reports the
+//! reason.
 
 use std::{
     any::Any,
@@ -11,7 +12,7 @@ use std::{
 use tokio::sync::{Mutex, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// A scope of tasks that live and end together. Cheap to clone.
+/// A group of tasks that are stopped together. Clones refer to the same group.
 #[derive(Clone)]
 pub struct Scope {
     tracker: TaskTracker,
@@ -26,12 +27,13 @@ impl Default for Scope {
 }
 
 impl Scope {
-    /// An empty scope.
+    /// Creates a scope without tasks.
     pub fn new() -> Self {
         Self { tracker: TaskTracker::new(), stop: CancellationToken::new(), failure: Arc::default() }
     }
 
-    /// Starts a component that lives as long as the scope. If it ends before, for whatever reason, the scope ends.
+    /// Spawns a task that must run for as long as the scope. If it returns or panics earlier, the whole scope stops with an
+    /// error.
     pub fn component<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
@@ -40,7 +42,8 @@ impl Scope {
         self.launch(async move {
             let stop = scope.stop.clone();
             tokio::select! {
-                // First: a component that watches the stop itself may end in the same moment, which is no failure.
+                // Check for the stop first, because a component that also watches it may return at the same moment, which is not
+                // a failure.
                 biased;
                 () = stop.cancelled() => {}
                 ended = catch_panic(future) => scope.fail(match ended {
@@ -51,7 +54,7 @@ impl Scope {
         });
     }
 
-    /// Starts a job that may end well by itself, but whose panic ends the scope: others rely on what it has not done.
+    /// Spawns a job that may finish normally, but whose panic stops the scope, because other tasks depend on its work.
     pub fn critical_job<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -70,7 +73,7 @@ impl Scope {
         self.stop.cancel();
     }
 
-    /// Starts a job of bounded length (a connection, a request) that may end by itself and is cut off when the scope ends.
+    /// Spawns a finite task, such as a connection or a request. It may finish on its own, and is cancelled when the scope stops.
     pub fn job<F>(&self, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -84,7 +87,8 @@ impl Scope {
         });
     }
 
-    /// Starts a job that watches [`Scope::stopping`] itself and may take `grace` longer to end well; then it is cut off.
+    /// Spawns a job that watches [`Scope::stopping`] itself. After the scope stops, it has `grace` to finish before it is
+    /// cancelled.
     pub fn graceful_job<F>(&self, grace: Duration, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -110,23 +114,24 @@ impl Scope {
         self.tracker.spawn(future);
     }
 
-    /// Runs blocking work on the blocking pool and hands its result back.
+    /// Runs blocking work on Tokio's blocking thread pool and returns its result. Fails if the work panics.
     #[allow(clippy::disallowed_methods, reason = "this is the door")]
     pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
         tokio::task::spawn_blocking(work).await.map_err(|e| format!("blocking task: {e}"))
     }
 
-    /// Asks everything in the scope to end.
+    /// Signals all tasks in the scope to stop, without waiting for them.
     pub fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Resolves when the scope has been asked to end.
+    /// Resolves once the scope has been signalled to stop.
     pub async fn stopping(&self) {
         self.stop.cancelled().await;
     }
 
-    /// Waits until everything has ended; the first component that ended by itself is the error.
+    /// Waits until the scope has stopped and all its tasks have finished. Returns the first failure of a component or critical
+    /// job, if any.
     pub async fn join(self) -> Result<(), String> {
         self.stop.cancelled().await;
         self.tracker.close();
@@ -135,7 +140,8 @@ impl Scope {
     }
 }
 
-/// A panic in a future as an error of it, once it has been said on standard error; it is not asked again.
+/// Runs a future and converts a panic into an error. The panic is still printed to standard error, and the future is not polled
+/// again.
 async fn catch_panic<F: Future>(future: F) -> Result<F::Output, String> {
     let mut future = Box::pin(future);
     std::future::poll_fn(move |context| {
@@ -150,7 +156,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
 
-/// A signal without content: "look again". Any number of wakes before the next look become one.
+/// A wake-up signal that carries no data. Several wake-ups before a listener's next check count as one.
 #[derive(Clone)]
 pub struct Signal(watch::Sender<u64>);
 
@@ -161,15 +167,15 @@ impl Default for Signal {
 }
 
 impl Signal {
-    /// A signal nobody waits for yet.
+    /// Creates a signal without listeners.
     pub fn new() -> Self {
         Self(watch::Sender::new(0))
     }
-    /// Look again.
+    /// Wakes all listeners.
     pub fn wake(&self) {
         self.0.send_modify(|n| *n = n.wrapping_add(1));
     }
-    /// A receiver; it has seen everything up to now.
+    /// Returns a receiver that is notified of future wake-ups only.
     pub fn listen(&self) -> watch::Receiver<u64> {
         self.0.subscribe()
     }

@@ -1,23 +1,24 @@
-//! The undo stack: each effect pushes its undo; unless the whole succeeds, they run in reverse order.
+//! An undo stack for operations with several steps. Each step pushes its undo action, and the actions run in reverse order unless
+//! the whole operation succeeds.
 
-/// Undo steps of effects made so far. Runs them, newest first, when dropped without [`Undo::keep`].
+/// The undo actions for the steps completed so far. Dropping it without calling [`Undo::commit`] runs them, newest first.
 #[derive(Default)]
 pub struct Undo<'a> {
     steps: Vec<(String, Box<dyn FnOnce() + Send + 'a>)>,
 }
 
 impl<'a> Undo<'a> {
-    /// Nothing to undo yet.
+    /// Creates an empty stack.
     pub const fn new() -> Self {
         Self { steps: Vec::new() }
     }
 
-    /// `what` has been done; `step` takes it back.
+    /// Registers `step` as the action that undoes a completed step. `what` describes that step for the debug log.
     pub fn push(&mut self, what: impl Into<String>, step: impl FnOnce() + Send + 'a) {
         self.steps.push((what.into(), Box::new(step)));
     }
 
-    /// It all worked: nothing is taken back.
+    /// Marks the operation as successful, and discards the undo actions without running them.
     pub fn commit(mut self) {
         self.steps.clear();
     }

@@ -1,4 +1,5 @@
-//! Images that a build begins or copies from: by the cluster's names, else as pulled before, else from a registry.
+//! Resolves the images that a build starts from or copies from. The cluster's images are tried first, then earlier pulls, then a
+//! registry.
 
 use crate::{
     Drivers,
@@ -17,46 +18,47 @@ use driver::{
 };
 use std::collections::BTreeMap;
 
-/// An image that is here.
+/// A base image that is stored on this server.
 #[derive(Clone, Debug)]
 pub struct Base {
-    /// Its layers.
+    /// The stored image and its layers.
     pub image: LocalImage,
-    /// What it says.
+    /// The metadata from the image's configuration.
     pub metadata: BaseMetadata,
 }
 
-/// Every image of a build, by its normalised name.
+/// The base images of a build, by normalised name.
 #[derive(Default)]
 pub struct Bases(BTreeMap<String, Base>);
 
-/// What is needed to get them.
+/// Resolves image names to stored images, fetching them if necessary.
 pub struct ImageResolver<'a> {
-    /// The store.
+    /// The drivers that give access to the image store.
     pub drivers: &'a Drivers,
-    /// What was pulled before.
+    /// The cache that records earlier pulls.
     pub cache: &'a Cache,
-    /// The cluster's names.
+    /// The build request, with the cluster's image names and registry settings.
     pub request: &'a BuildRequest,
-    /// Other servers.
+    /// The source of blobs from other servers.
     pub source: &'a dyn BlobSource,
-    /// Where progress goes.
+    /// The callback for progress messages.
     pub progress: Progress<'a>,
 }
 
 impl Bases {
-    /// One that has been got.
+    /// Returns an image that [`Self::obtain`] fetched earlier.
     pub fn get(&self, name: &str) -> Result<&Base> {
         self.0.get(name).ok_or_else(|| Error::Invalid(format!("image {name} was not fetched before the build")))
     }
 
-    /// Triggers of all of them, for planning.
+    /// Returns the `ONBUILD` triggers of each image that has any, for planning.
     pub fn triggers(&self) -> BTreeMap<String, Vec<String>> {
         let with = self.0.iter().filter(|(_, base)| !base.metadata.config.on_build.is_empty());
         with.map(|(name, base)| (name.clone(), base.metadata.config.on_build.clone())).collect()
     }
 
-    /// Gets one, if it has not been got. `place` is the line that needs it, `architecture` what it is to be for.
+    /// Fetches an image unless it was already fetched, and checks that it is for `architecture`. `place` is the source line, for
+    /// errors.
     pub fn obtain(&mut self, name: &str, place: &str, architecture: &str, resolver: &ImageResolver<'_>) -> Result<()> {
         if !self.0.contains_key(name) {
             let no = |why: DriverError| Error::NoImage { place: place.to_owned(), name: name.to_owned(), why: why.message };

@@ -1,4 +1,4 @@
-//! What has been built: layers by the key of all they depend on, and directories of `--mount=type=cache`.
+//! The build cache: step results by a key of all their inputs, and the directories of `--mount=type=cache`.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -16,10 +16,10 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A key: hexadecimal digits.
+/// A cache key, in hexadecimal digits.
 pub type Key = String;
 
-/// The key of a list of texts. No two lists have the same.
+/// Hashes a list of strings into a cache key. Each string is length-prefixed, so different lists give different keys.
 pub fn key(parts: &[&str]) -> Key {
     let mut hash = Sha256::new();
     for part in parts {
@@ -29,16 +29,16 @@ pub fn key(parts: &[&str]) -> Key {
     hex::encode(hash.finalize())
 }
 
-/// What a step has become.
+/// The cached result of a build step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The image whose layers end with the step's: digest of its manifest.
+    /// The manifest digest of the image whose top layer the step created.
     pub image: String,
-    /// When it was made.
+    /// The time at which the step ran.
     pub created: Timestamp,
 }
 
-/// The cache of one server.
+/// The build cache of one server.
 pub struct Cache {
     steps: PathBuf,
     reads: PathBuf,
@@ -47,7 +47,7 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// Makes what is missing.
+    /// Opens the cache in `state`, creating its directories if necessary.
     pub fn open(state: &Path) -> Result<Self> {
         let [steps, reads, mounts] = ["steps", "reads", "mounts"].map(|name| state.join(name));
         for directory in [&steps, &reads, &mounts] {
@@ -56,12 +56,12 @@ impl Cache {
         Ok(Self { steps, reads, mounts, next: AtomicU64::new(0) })
     }
 
-    /// What a step became, if it is known. Whether its image is still here, the caller finds out.
+    /// Returns the cached result of a step. The caller must check that the image is still in the store.
     pub fn get(&self, key: &Key) -> Option<Entry> {
         fs::read(self.steps.join(key)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok())
     }
 
-    /// Notes what a step became. That it cannot be noted costs no more than doing it again.
+    /// Records the result of a step. A failure is only logged, because it just causes the step to run again.
     pub fn put(&self, key: &Key, entry: &Entry) {
         let written = serde_json::to_vec(entry).map_err(io::Error::other);
         if let Err(error) = written.and_then(|bytes| self.write(&self.steps, key, &bytes)) {
@@ -69,19 +69,19 @@ impl Cache {
         }
     }
 
-    /// Digest of files that were looked at before.
+    /// Returns the cached digest of the files that a step reads from another stage.
     pub fn input_digest(&self, key: &Key) -> Option<String> {
         fs::read_to_string(self.reads.join(key)).ok()
     }
 
-    /// Notes the digest of files.
+    /// Caches the digest of the files that a step reads from another stage.
     pub fn put_input_digest(&self, key: &Key, digest: &str) {
         if let Err(error) = self.write(&self.reads, key, digest.as_bytes()) {
             tracing::warn!(%error, "files of a build will be looked at again");
         }
     }
 
-    /// Whole or not at all.
+    /// Writes a cache file atomically.
     fn write(&self, directory: &Path, key: &Key, bytes: &[u8]) -> io::Result<()> {
         let temporary = directory.join(format!("new-{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary);
@@ -89,27 +89,27 @@ impl Cache {
         fs::rename(&temporary, directory.join(key))
     }
 
-    /// Where the directories of a cache mount lie.
+    /// Returns the parent of all directories of the cache mount `id`, creating it if necessary.
     pub fn mount(&self, id: &str) -> Result<PathBuf> {
         let directory = self.mounts.join(key(&[id]));
         work_dir::create_private_dir(&directory)?;
         Ok(directory)
     }
 
-    /// Forgets everything that no build is using. Gives the bytes that went.
+    /// Deletes all cache entries, and all cache mounts that no build is using. Returns the bytes freed from cache mounts.
     pub fn clear(&self) -> Result<u64> {
         let mut freed = 0;
         let listed = |directory: &Path| fs::read_dir(directory).map_err(Error::io(cannot("list", directory)));
         for entry in listed(&self.steps)?.chain(listed(&self.reads)?).flatten() {
             match fs::remove_file(entry.path()) {
-                // Half made a moment ago and whole now, or another was quicker.
+                // The file was a temporary one that has just been renamed, or a concurrent call removed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 other => other.map_err(Error::io(cannot("remove", &entry.path())))?,
             }
         }
         for cache in listed(&self.mounts)?.flatten() {
             for entry in listed(&cache.path())?.flatten().filter(|entry| entry.path().is_dir()) {
-                // Somebody's while it is locked.
+                // Skip directories that a running build has locked.
                 let Some(_held) = try_lock(&lock_path(&entry.path()))? else { continue };
                 freed += usage(&entry.path());
                 work_dir::unmount_and_remove(&entry.path())?;
@@ -119,17 +119,17 @@ impl Cache {
     }
 }
 
-/// The file that says whether a cache directory is in use.
+/// Returns the path of the lock file that marks a cache directory as in use.
 pub fn lock_path(directory: &Path) -> PathBuf {
     directory.with_extension("lock")
 }
 
-/// Takes a lock for oneself, if nobody has it.
+/// Takes an exclusive lock without blocking. `None` if another lock is held.
 pub fn try_lock(path: &Path) -> Result<Option<Flock<File>>> {
     lock(path, FlockArg::LockExclusiveNonblock)
 }
 
-/// Takes a lock together with others, if nobody has it for themselves.
+/// Takes a shared lock without blocking. `None` if an exclusive lock is held.
 pub fn try_lock_shared(path: &Path) -> Result<Option<Flock<File>>> {
     lock(path, FlockArg::LockSharedNonblock)
 }
@@ -143,9 +143,9 @@ fn lock(path: &Path, how: FlockArg) -> Result<Option<Flock<File>>> {
     }
 }
 
-/// Bytes on disk, as far as they can be counted.
+/// Returns the disk usage of a directory tree in bytes, skipping entries that cannot be read.
 fn usage(path: &Path) -> u64 {
-    // What stat counts blocks in (stat(2), st_blocks).
+    // The size of the blocks in `st_blocks` (stat(2)).
     const UNIT: u64 = 512;
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries

@@ -1,89 +1,89 @@
-//! Why a build failed, each a sentence that says where.
+//! Build errors, with the source line of the step that failed.
 
 use driver::DriverError;
 use nix::errno::Errno;
 use std::{io, path::Path};
 
-/// Lines of a command's output that are shown when it fails.
+/// The number of trailing output lines that are shown when a command fails.
 pub const LAST_LINES: usize = 20;
 
 /// Why a build failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file is wrong.
+    /// The Dockerfile or recipe is invalid.
     #[error("{0}")]
     Recipe(#[from] recipe::Error),
-    /// An image is not there.
+    /// A base image does not exist and cannot be pulled.
     #[error("{place}: no image {name}, and it cannot be pulled: {why}")]
     NoImage {
-        /// Which line of which file.
+        /// The file and line that refer to the image.
         place: String,
-        /// Its name.
+        /// The image's name.
         name: String,
-        /// Why it cannot be pulled.
+        /// The reason why the pull failed.
         why: String,
     },
-    /// Something that a step names is wrong or is not there.
+    /// A step failed, for example because a file that it names is missing.
     #[error("{place}: {message}")]
     Step {
-        /// Which line of which file.
+        /// The file and line of the step.
         place: String,
-        /// What is wrong.
+        /// The error message.
         message: String,
-        /// It is the file's fault.
+        /// Whether the user's Dockerfile or recipe is at fault, rather than the system.
         usage: bool,
     },
-    /// A command ended with another code than 0.
+    /// A `RUN` command exited with a non-zero code or could not run.
     #[error("{place}: {command} {how}")]
     Command {
-        /// Which line of which file.
+        /// The file and line of the step.
         place: String,
-        /// As it is written, on one line.
+        /// The instruction's source text, on one line.
         command: String,
-        /// How it ended.
+        /// A description of the failure, such as the exit code.
         how: String,
-        /// The last lines it said.
+        /// The last lines of the command's output.
         last: Vec<String>,
     },
-    /// A driver could not.
+    /// A driver call failed.
     #[error("{}", .0.message)]
     Driver(#[from] DriverError),
-    /// The request is wrong.
+    /// The build request is invalid.
     #[error("{}", .0.message)]
     Request(#[from] api::Error),
-    /// The system could not.
+    /// An I/O operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// What is wrong in a step whose place is not known yet.
+    /// A user error without a source line yet. [`Error::with_place`] turns it into [`Error::Step`].
     #[error("{0}")]
     Invalid(String),
-    /// Nobody waits for it any more, or another stage failed.
+    /// The build was cancelled, because the client disconnected or another stage failed.
     #[error("the build was given up")]
     Cancelled,
 }
 
-/// Shorthand.
+/// A result with this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// The system could not.
+    /// Returns a `map_err` function that wraps an I/O error with the operation `what`.
     pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }
     }
 
-    /// The same, for system calls.
+    /// Like [`Self::io`], for an `Errno` from a system call.
     pub fn errno(what: impl Into<String>) -> impl FnOnce(Errno) -> Self {
         let what = what.into();
         move |error| Self::Io { what, source: error.into() }
     }
 
-    /// Says where, unless that is said.
+    /// Adds the source file and line to an error that does not have them yet.
     pub fn with_place(self, place: &str) -> Self {
         let step = |message: String, usage| Self::Step { place: place.to_owned(), message, usage };
         match self {
@@ -95,7 +95,7 @@ impl Error {
     }
 }
 
-/// A path for messages about files.
+/// Formats "cannot `doing` `path`", the context for an I/O error.
 pub fn cannot(doing: &str, path: &Path) -> String {
     format!("cannot {doing} {}", path.display())
 }

@@ -1,4 +1,4 @@
-//! A build from beginning to end: receive, plan, get the bases, build stages side by side, write the image.
+//! Runs a whole build: receives it, plans it, fetches the base images, builds the stages in parallel, and writes the image.
 
 use crate::{
     Builder,
@@ -21,9 +21,10 @@ use std::{
     sync::{Arc, Mutex, atomic::Ordering, mpsc},
 };
 
-/// Stages built at the same time.
+/// The maximum number of stages that are built concurrently.
 const MAX_PARALLEL_STAGES: usize = 4;
-/// How often a plan is made anew because images turned out to have triggers that need more.
+/// The maximum number of planning rounds. A build is replanned when a base image has `ONBUILD` triggers, which may need further
+/// images.
 const PLANS_MAX: usize = 8;
 
 impl Builder {
@@ -58,7 +59,7 @@ impl Builder {
     }
 }
 
-/// This machine's platform, as images name it (Go's GOARCH).
+/// Returns this server's platform, with the architecture named as in images (Go's GOARCH).
 fn host_platform() -> Platform {
     Platform::linux(match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -69,7 +70,8 @@ fn host_platform() -> Platform {
     })
 }
 
-/// Plans, gets every image the plan needs, and plans again if these say that more is needed.
+/// Plans the build and fetches every image that the plan needs. Repeats until the images' `ONBUILD` triggers no longer change the
+/// plan.
 fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) -> Result<(Plan, Bases)> {
     let request = resolver.request;
     let (target, build_args, labels) = (request.target.clone(), request.build_args.clone(), request.labels.clone());
@@ -95,7 +97,7 @@ fn plan_with_bases(recipe: &Recipe, kind: Kind, resolver: &ImageResolver<'_>) ->
     Err(Error::Invalid("the triggers of its base images need ever more images".to_owned()))
 }
 
-/// Number of each stage's first step, and how many there are.
+/// Returns the number of each stage's first step, and the total number of steps.
 fn number_steps(session: &BuildSession<'_>) -> (BTreeMap<StageId, u32>, u32) {
     let (mut first, mut next) = (BTreeMap::new(), 1);
     for stage in &session.plan.stages {
@@ -109,7 +111,7 @@ fn number_steps(session: &BuildSession<'_>) -> (BTreeMap<StageId, u32>, u32) {
     (first, next - 1)
 }
 
-/// Builds all stages, each as soon as what it needs is there. The first failure is told; the others stop.
+/// Builds each stage as soon as its dependencies are complete. The first failure is returned and cancels the other stages.
 fn build_stages(session: &BuildSession<'_>) -> Result<()> {
     let (first, total) = number_steps(session);
     let (sender, done) = mpsc::channel::<(StageId, Result<BuiltStage>)>();
@@ -126,7 +128,7 @@ fn build_stages(session: &BuildSession<'_>) -> Result<()> {
                 let build = move || {
                     let built = catch_unwind(AssertUnwindSafe(|| session.build(stage, first, total)));
                     let crashed = |_| Err(Error::io("build a stage")(io::Error::other("its thread panicked")));
-                    // Nobody listens once the first failure is told.
+                    // Ignore a send error: it only means that the result is no longer needed.
                     let _ = sender.send((id, built.unwrap_or_else(crashed)));
                 };
                 if let Err(error) = std::thread::Builder::new().name("stage".to_owned()).spawn_scoped(scope, build) {
@@ -137,7 +139,7 @@ fn build_stages(session: &BuildSession<'_>) -> Result<()> {
             if begun.len() == complete.len() {
                 return;
             }
-            // Each stage that has begun sends once.
+            // Each started stage sends exactly one result.
             let Ok((id, built)) = done.recv() else { return };
             complete.insert(id);
             match built {
@@ -154,7 +156,7 @@ fn build_stages(session: &BuildSession<'_>) -> Result<()> {
     failure.map_or(Ok(()), Err)
 }
 
-/// Writes the configuration on top of the target's layers.
+/// Creates the final image from the target stage's layers and configuration.
 fn finish(session: &BuildSession<'_>, kind: ContainerKind) -> Result<LocalImage> {
     let (tools, plan) = (&session.builder.drivers, session.plan);
     let built = session.built_stage(plan.target)?;
@@ -162,7 +164,7 @@ fn finish(session: &BuildSession<'_>, kind: ContainerKind) -> Result<LocalImage>
     let image = match &built.chain.image {
         Some(image) => image.clone(),
         None => {
-            // An image has a layer, be it empty.
+            // An image needs at least one layer, so add an empty one.
             history.push(image_config::history_entry("an empty layer, since no step made one", built.chain.built_at, false));
             tools.layers.stack(None, &Upper { path: session.work.create_subdir()?, ids: None }, session.progress)?
         }

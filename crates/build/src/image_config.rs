@@ -1,4 +1,4 @@
-//! Configurations of images (OCI image specification, image configuration): read of bases, written for what was built.
+//! Reads the configuration of base images, and writes that of the built image (OCI image specification, image configuration).
 
 use crate::error::{Error, Result};
 use api::{Timestamp, image::LocalImage, spec::ContainerKind};
@@ -7,22 +7,22 @@ use recipe::{Config, StageState};
 use serde_json::{Value, json};
 use std::io::Read as _;
 
-/// Most bytes of a manifest or configuration.
+/// The maximum size of a manifest or configuration, in bytes.
 const MAX_BLOB_BYTES: u64 = 8 << 20;
-/// Label of images that hold a whole system.
+/// The label that marks an image as a system container.
 const KIND: &str = recipe::flockport::label::KIND;
 const SYSTEM: &str = "system";
 
-/// What a base image says.
+/// The parts of a base image's configuration that a build uses.
 #[derive(Clone, Debug, Default)]
 pub struct BaseMetadata {
-    /// How it is run.
+    /// The settings for running the image.
     pub config: Config,
-    /// Lines about how it was made.
+    /// The image's history entries.
     pub history: Vec<Value>,
-    /// When.
+    /// The image's creation time.
     pub created: Option<String>,
-    /// For which machines.
+    /// The image's CPU architecture.
     pub architecture: String,
 }
 
@@ -33,14 +33,14 @@ fn blob(images: &dyn Images, digest: &str) -> Result<Value> {
     serde_json::from_slice(&bytes).map_err(|error| Error::Invalid(format!("{digest} is malformed: {error}")))
 }
 
-/// The configuration of an image that is here.
+/// Reads the configuration of a stored image.
 fn configuration(images: &dyn Images, image: &LocalImage) -> Result<Value> {
     let manifest = blob(images, &image.digest)?;
     let digest = manifest["config"]["digest"].as_str();
     blob(images, digest.ok_or_else(|| Error::Invalid(format!("{} has no configuration", image.digest)))?)
 }
 
-/// What an image that is here says.
+/// Reads the metadata of a stored base image.
 pub fn read_metadata(images: &dyn Images, image: &LocalImage) -> Result<BaseMetadata> {
     let mut whole = configuration(images, image)?;
     let config = match whole["config"].take() {
@@ -64,7 +64,7 @@ fn image_layers(whole: &Value) -> usize {
     whole["rootfs"]["diff_ids"].as_array().map_or(0, Vec::len)
 }
 
-/// Readers count lines that are not empty against the layers: one that has too few gets some.
+/// Inserts placeholders until there is a non-empty history entry for each layer, because tools match the two by position.
 fn pad_history(mut history: Vec<Value>, layers: usize) -> Vec<Value> {
     let non_empty = history.iter().filter(|line| line["empty_layer"] != json!(true)).count();
     for _ in non_empty..layers {
@@ -73,7 +73,7 @@ fn pad_history(mut history: Vec<Value>, layers: usize) -> Vec<Value> {
     history
 }
 
-/// A line about a step.
+/// Creates the history entry for a step. `empty` means that the step added no layer.
 pub fn history_entry(text: &str, created: Option<Timestamp>, empty: bool) -> Value {
     let mut line = json!({ "created_by": text });
     if let Some(created) = created {
@@ -85,26 +85,26 @@ pub fn history_entry(text: &str, created: Option<Timestamp>, empty: bool) -> Val
     line
 }
 
-/// What the finished image says beside its layers.
+/// The metadata for the configuration of a built image.
 pub struct ImageMetadata<'a> {
-    /// As the last step left it.
+    /// The target stage's state after its last step.
     pub state: &'a StageState,
-    /// Lines about all steps.
+    /// The history entries of all steps.
     pub history: Vec<Value>,
-    /// When the last layer was made; the base's when there is none.
+    /// The creation time of the last built layer, or of the base image if no layer was built.
     pub created: Option<String>,
-    /// An app or a system.
+    /// Whether the image is for an application container or a system container.
     pub kind: ContainerKind,
-    /// For which machines.
+    /// The CPU architecture that the image is built for.
     pub architecture: &'a str,
 }
 
-/// The configuration of a finished image with the layers of one that is here.
+/// Serialises the configuration of a built image, with the layers of the stored image `layers`.
 pub fn serialise(images: &dyn Images, layers: &LocalImage, finished: ImageMetadata<'_>) -> Result<Vec<u8>> {
     let mut config = finished.state.config().clone();
     match finished.kind {
         ContainerKind::System => drop(config.labels.insert(KIND.to_owned(), SYSTEM.to_owned())),
-        // A program that runs on a system's files is an app.
+        // An application image built on a system image must not inherit the system label.
         ContainerKind::App => config.labels.retain(|key, value| key != KIND || value != SYSTEM),
     }
     let rootfs = configuration(images, layers)?["rootfs"].take();

@@ -1,14 +1,15 @@
-//! Builds images: carries out what `recipe` decides, step by step, each step a layer.
+//! Builds images by executing the plan from the `recipe` crate. Each step that changes files becomes a layer.
 //!
-//! A stage is a chain of layers in the content store. `COPY`, `ADD` and `WORKDIR` write into an overlay of the chain so far and
-//! a fresh directory, mounted in a mount namespace of the thread that does it ([`view`]); `RUN` runs in a container like any
-//! other ([`run`]). What the fresh directory then holds is the next layer. A layer is kept under a key of all it depends on
-//! ([`cache`]), so that a step that has been done is not done again.
+//! A stage is a chain of layers in the content store. `COPY`, `ADD` and `WORKDIR` write to an overlay of the existing layers and
+//! an empty upper directory, mounted in a thread's private mount namespace ([`view`]). `RUN` runs in an ordinary container
+//! ([`run`]). The upper directory then becomes the next layer. Each layer is cached under a key of all its inputs ([`cache`]), so
+//! an unchanged step is not repeated.
 //!
-//! `--link` is taken and changes nothing: a layer of ours is known by all that lies below it anyhow.
+//! `--link` is accepted but has no effect, because a layer's cache key always includes the layers below it.
 //!
-//! *Invariants:* every path of a file or an archive is resolved by the kernel inside the root it belongs to ([`root`]). All a build
-//! makes on the way lies in its own directory ([`work`]) and ends with it; what a killed process left is removed by the next.
+//! *Invariants:* the kernel resolves every path of a file or archive inside the root that it belongs to ([`root`]). A build's
+//! temporary files are all in its own directory ([`work`]), which is removed when the build ends. The next process removes
+//! anything that a killed one left behind.
 
 mod base_images;
 mod cache;
@@ -38,27 +39,29 @@ use std::{
     sync::Arc,
 };
 
-/// Where a builder keeps things.
+/// The configuration of a [`Builder`].
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Kept: the cache, and what is being built. On the file system of the image store, which overlays can write to.
+    /// The directory for the cache and for builds in progress. It must be on the image store's file system, which supports
+    /// overlayfs upper directories.
     pub state_dir: PathBuf,
-    /// Network namespace for commands, in a sandbox: its servers have no way out. Usually each has one of its own.
+    /// The network namespace for all `RUN` commands. It is set only in a sandbox, whose servers have no external access.
+    /// Otherwise each command gets its own namespace.
     pub network: Option<PathBuf>,
 }
 
-/// What a builder works with.
+/// The drivers and services that a builder uses.
 #[derive(Clone)]
 pub struct Drivers {
-    /// Runs commands. Its pods are nobody else's.
+    /// The container runtime for `RUN` commands. It must not be shared, because the builder removes all its pods at start-up.
     pub runtime: Arc<dyn Runtime>,
-    /// Eyes on them.
+    /// Gives access to the output and writable layers of build containers.
     pub inspect: Arc<dyn Inspect>,
-    /// Networks for them.
+    /// Creates the build networks for `RUN` commands.
     pub networks: Arc<dyn BuildNetworkDriver>,
-    /// Base images.
+    /// Finds and fetches base images.
     pub images: Arc<dyn Images>,
-    /// New ones.
+    /// Creates new layers and images.
     pub layers: Arc<dyn Layers>,
     /// The server's apt settings, for the steps that install the packages of apps and managed services.
     pub apt_settings: AptSettings,
@@ -73,7 +76,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Opens the cache, and removes what a former process left unfinished: containers, networks, mounts, directories.
+    /// Opens the cache, and removes the containers, networks, mounts and directories that an earlier process left behind.
     pub fn new(options: Options, drivers: Drivers) -> Result<Self> {
         for pod in drivers.runtime.observe()? {
             drivers.runtime.remove(pod.id)?;

@@ -1,4 +1,5 @@
-//! What is sent: the request, then the context, which the confined process unpacks.
+//! Receives a build from the client: a tar stream with the request first, followed by the build context, which the confined
+//! process unpacks.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -12,15 +13,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A build as it was asked for.
+/// A received build request with its unpacked context.
 pub struct BuildInput {
-    /// What is asked for.
+    /// The client's request.
     pub request: BuildRequest,
-    /// The folder that files are copied from.
+    /// The directory with the unpacked build context.
     pub context: PathBuf,
 }
 
-/// Receives a build into its directory.
+/// Reads the request from the archive, and unpacks the context into the build's directory.
 pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &WorkDir) -> Result<BuildInput> {
     let cut = || Error::io("receive the build");
     let mut header = [0; BLOCK];
@@ -37,13 +38,13 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
     match fs::symlink_metadata(&context) {
         Ok(meta) if meta.is_dir() => {}
         Ok(_) => return Err(Error::Invalid(format!("what was sent is no build: its {CONTEXT} is no directory"))),
-        // An empty folder is not worth a member.
+        // The client sends no archive entry for an empty context.
         Err(_) => fs::create_dir(&context).map_err(Error::io(cannot("make", &context)))?,
     }
     Ok(BuildInput { request, context })
 }
 
-/// Unpacks a file into a directory of its own, if it is an archive.
+/// Unpacks a file into a new directory and returns that directory. `None` if the file is not an archive.
 pub fn unpack_if_archive(file: &mut fs::File, layers: &dyn Layers, work: &WorkDir, shown: &Path) -> Result<Option<PathBuf>> {
     use std::io::Seek as _;
     let is_archive = layers.is_archive(file);

@@ -1,4 +1,4 @@
-//! What all stages of a build share, and what becomes of each.
+//! The state that all stages of a build share, and the results of completed stages.
 
 use crate::{
     Builder,
@@ -22,84 +22,84 @@ use std::{
     },
 };
 
-/// What all stages of a build share.
+/// The state that all stages of one build share.
 pub struct BuildSession<'a> {
-    /// Tools, cache, options.
+    /// The builder, with its drivers, cache and options.
     pub builder: &'a Builder,
-    /// The build's directory.
+    /// The build's temporary directory.
     pub work: &'a WorkDir,
-    /// What was asked for, and the context.
+    /// The build request and its context.
     pub input: &'a BuildInput,
-    /// The file's language.
+    /// Whether the build file is a Dockerfile or a recipe.
     pub kind: Kind,
-    /// What is built.
+    /// The stages to build.
     pub plan: &'a Plan,
-    /// Images it begins or copies from.
+    /// The images that the build starts from or copies from.
     pub bases: &'a Bases,
-    /// Where progress goes.
+    /// The callback for progress messages.
     pub progress: Progress<'a>,
-    /// Nobody waits any more.
+    /// Returns true once the client has cancelled the build or disconnected.
     pub is_cancelled: IsCancelled<'a>,
-    /// A stage has failed: the others stop.
+    /// Set when a stage has failed, so that the other stages stop.
     pub failed: AtomicBool,
-    /// Stages that are complete.
+    /// The stages that have been built so far.
     pub complete: Mutex<BTreeMap<StageId, Arc<BuiltStage>>>,
 }
 
-/// A stage that is complete.
+/// The result of a completed stage.
 #[derive(Clone, Debug)]
 pub struct BuiltStage {
-    /// As its last step left it.
+    /// The stage's state after its last step.
     pub state: StageState,
-    /// Its layers.
+    /// The stage's layers.
     pub chain: LayerChain,
 }
 
-/// Layers so far.
+/// The layers that a stage has so far, with their cache key and history.
 #[derive(Clone, Debug, Default)]
 pub struct LayerChain {
-    /// An image of them; none while there are none.
+    /// The stored image that consists of these layers. `None` while there are no layers.
     pub image: Option<LocalImage>,
-    /// Of all they depend on.
+    /// The cache key of all inputs of these layers.
     pub key: Key,
-    /// When the uppermost was made by a build.
+    /// The time at which the top layer was built. `None` if all layers come from the base image.
     pub built_at: Option<Timestamp>,
-    /// When the base was.
+    /// The creation time of the base image.
     pub base_created: Option<String>,
-    /// Lines about how they were made.
+    /// The image history entries so far.
     pub history: Vec<Value>,
 }
 
 impl LayerChain {
-    /// Directories of them, lowest first.
+    /// Returns the layers' directories, lowest first.
     pub fn layers(&self) -> &[PathBuf] {
         self.image.as_ref().map_or(&[], |image| &image.layers)
     }
 
-    /// When the image was made, for its configuration.
+    /// Returns the creation time for the image's configuration.
     pub fn created(&self) -> Option<String> {
         self.built_at.map(|made| made.to_string()).or_else(|| self.base_created.clone())
     }
 }
 
 impl BuildSession<'_> {
-    /// Refuses to go on when nobody waits any more.
+    /// Returns an error if the build was cancelled or another stage has failed.
     pub fn check_cancelled(&self) -> Result<()> {
         if self.failed.load(Ordering::Relaxed) || (self.is_cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
-    /// A stage that is complete.
+    /// Returns the result of a stage that has already been built.
     pub fn built_stage(&self, id: StageId) -> Result<Arc<BuiltStage>> {
         let complete = self.complete.lock().ignore_poison();
         complete.get(&id).cloned().ok_or_else(|| Error::Invalid(format!("stage {id} is not built yet")))
     }
 
-    /// What a stage is called: by its name, or its number.
+    /// Returns a stage's name for messages, or its number if it has no name.
     pub fn stage_name(&self, id: StageId) -> String {
         self.plan.stage(id).and_then(|stage| stage.name.clone()).unwrap_or_else(|| id.to_string())
     }
 
-    /// Layers of where files come from; none for the context.
+    /// Returns the layers of a copy source. Empty for the build context and `scratch`.
     pub fn layers_of(&self, origin: &Origin) -> Result<Vec<PathBuf>> {
         Ok(match origin {
             Origin::Context | Origin::Scratch => Vec::new(),

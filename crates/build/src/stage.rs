@@ -1,4 +1,4 @@
-//! One stage: a chain of layers, each under a key of all it depends on.
+//! Builds one stage as a chain of layers, each cached under a key of all its inputs.
 
 use crate::{
     cache::{Entry, Key, key},
@@ -25,16 +25,16 @@ use recipe::{
 };
 use std::path::PathBuf;
 
-/// Longest text of a step that is shown.
+/// The maximum length of a step's text in progress messages, in characters.
 const MAX_STEP_TEXT_CHARS: usize = 200;
 
-/// A step, as it is told about.
+/// The description of a step for progress messages and errors.
 struct Step<'a> {
     number: u32,
     total: u32,
-    /// As it is written.
+    /// The instruction's source text.
     text: &'a str,
-    /// Before the text, in files of several stages.
+    /// The stage name that precedes the text in a multi-stage build. Otherwise empty.
     prefix: &'a str,
     place: &'a str,
 }
@@ -66,7 +66,7 @@ impl BuildSession<'_> {
         Ok(BuiltStage { state, chain })
     }
 
-    /// A command that names no network has that of the build, which is then a part of what the step is.
+    /// Applies the build's network mode to a `RUN` step that specifies none. The mode then becomes part of the step's cache key.
     fn with_build_network(&self, mut effect: Effect) -> Effect {
         let own = match self.input.request.commands.network {
             NetworkMode::Cluster | NetworkMode::Attached => Network::Default,
@@ -115,7 +115,7 @@ impl BuildSession<'_> {
         };
         let work = self.work.create_nested()?;
         let mut fetched = match effect {
-            // What is not known before is fetched before, to find out whether it is another.
+            // Without a checksum, download before the cache lookup, because the content is part of the key.
             Effect::Add(added) if download::affects_cache_key(added) => download::download_all(self, added, &work)?,
             _ => Vec::new(),
         };
@@ -148,7 +148,7 @@ impl BuildSession<'_> {
         Ok(())
     }
 
-    /// What a step became earlier, if it is still here.
+    /// Returns a step's cached image and build time, if the image is still in the store.
     fn cached_step(&self, key: &Key) -> Result<Option<(LocalImage, Timestamp)>> {
         if self.input.request.no_cache {
             return Ok(None);
@@ -157,7 +157,7 @@ impl BuildSession<'_> {
         Ok(self.builder.drivers.images.find(&entry.image)?.map(|image| (image, entry.created)))
     }
 
-    /// A layer of what a command changes.
+    /// Runs a command and stores its changes as a new layer.
     fn run_command(&self, chain: &LayerChain, run: &Run, step: &Step<'_>) -> Result<LocalImage> {
         let on_line = |line: &str| {
             (self.progress)(ImageProgress::Output { number: step.number, line: line.to_owned() });
@@ -167,7 +167,7 @@ impl BuildSession<'_> {
         run::run(self, &command, |upper| self.stack(chain, upper))
     }
 
-    /// What a step puts on top of layers without running anything.
+    /// Executes a `COPY`, `ADD` or `WORKDIR` step, and returns the directory with its changes.
     fn write_files(&self, layers: &[PathBuf], effect: &Effect, fetched: &[Download], work: &WorkDir) -> Result<Upper> {
         match effect {
             Effect::Copy(copied) => {
@@ -184,14 +184,14 @@ impl BuildSession<'_> {
         }
     }
 
-    /// One layer more.
+    /// Stores `upper` as a new layer on top of the chain.
     fn stack(&self, chain: &LayerChain, upper: &Upper) -> Result<LocalImage> {
         let below = chain.image.as_ref().map(|image| image.digest.as_str());
         Ok(self.builder.drivers.layers.stack(below, upper, self.progress)?)
     }
 }
 
-/// A text on one line, cut if it is long.
+/// Joins a text into one line, and truncates it to `MAX_STEP_TEXT_CHARS`.
 fn one_line(text: &str) -> String {
     let words = text.lines().map(|line| line.trim().trim_end_matches('\\').trim_end()).filter(|line| !line.is_empty());
     let line = words.collect::<Vec<_>>().join(" ");

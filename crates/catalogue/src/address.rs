@@ -1,18 +1,18 @@
-//! The address people reach an app at, as somebody typed it: `blog.example.org`, `https://example.org/blog`.
+//! Parses the public address of an app as the user typed it, such as `blog.example.org` or `https://example.org/blog`.
 
 use crate::template::UrlPart;
 
-/// An address in parts.
+/// An app's public address, split into scheme, host and the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     scheme: &'static str,
     host: String,
-    /// Port and path, as typed, without a slash at the end.
+    /// The port and path as typed, without a trailing slash.
     port_and_path: String,
 }
 
 impl Address {
-    /// Takes an address apart; `http` when it does not say.
+    /// Parses an address. The scheme defaults to `http`.
     pub fn parse(text: &str) -> Option<Self> {
         let (scheme, after) = match text.split_once("://") {
             Some(("https", after)) => ("https", after),
@@ -30,18 +30,18 @@ impl Address {
         })
     }
 
-    /// Its port, if it says one.
+    /// Returns the port, if the address has an explicit one.
     pub fn port(&self) -> Option<u16> {
         let digits = self.port_and_path.strip_prefix(':')?;
         digits.split('/').next()?.parse().ok()
     }
 
-    /// Whether more than a slash follows its host and port.
+    /// Whether the address has a path other than `/`.
     pub fn has_path(&self) -> bool {
         self.port_and_path.contains('/')
     }
 
-    /// A part of it as text.
+    /// Returns the requested part of the address as a string.
     pub fn part(&self, part: UrlPart) -> String {
         match part {
             UrlPart::Whole => format!("{}://{}{}", self.scheme, self.host, self.port_and_path),
@@ -51,7 +51,7 @@ impl Address {
     }
 }
 
-/// Labels of letters, digits and hyphens, with dots between them: names, and IPv4 addresses.
+/// Whether `text` is a host name or IPv4 address: dot-separated labels of letters, digits and hyphens.
 fn is_host(text: &str) -> bool {
     let character = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
     let label =
@@ -59,7 +59,7 @@ fn is_host(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(label)
 }
 
-/// `:8443/path`, each part of which may be missing.
+/// Whether `text` has the form `:8443/path`. Both the port and the path are optional.
 fn is_port_and_path(text: &str) -> bool {
     let (port, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let port = port.is_empty() || port.strip_prefix(':').is_some_and(|digits| digits.parse::<u16>().is_ok_and(|port| port != 0));

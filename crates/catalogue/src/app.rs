@@ -1,4 +1,4 @@
-//! An app as a value: what its file says, read and checked.
+//! The validated definition of an app, as parsed from its catalogue file.
 
 use crate::{
     instance::secret::Form,
@@ -10,78 +10,78 @@ use std::{
     fmt,
 };
 
-/// A program somebody wants to run, and all that is known about running it. Made by [`crate::parse`] only.
+/// An app in the catalogue, with everything needed to run it. Only [`crate::parse`] creates one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct App {
-    /// The file's name without its ending: a DNS label, what `roost get` takes.
+    /// The file name without its extension. It is a DNS label, and is the argument of `roost get`.
     pub id: String,
-    /// Its name as its makers write it.
+    /// The app's name as its authors spell it.
     pub title: String,
-    /// What it is for, in one line.
+    /// A one-line description of the app.
     pub summary: String,
-    /// The shelf it stands on.
+    /// The category that the app is listed under.
     pub category: String,
-    /// Its web site.
+    /// The URL of the app's web site.
     pub home: String,
-    /// An SPDX expression, or words.
+    /// The licence, as an SPDX expression or free text.
     pub licence: String,
     /// The image, always with a tag or a digest.
     pub image: String,
-    /// The port that answers HTTP and that its address leads to.
+    /// The HTTP port that the app's public address routes to.
     pub web: Option<u16>,
-    /// Every port it listens on.
+    /// All ports that the app listens on.
     pub ports: Vec<Port>,
     /// Port ranges that are published on its server under the same numbers, unless the user publishes a part of them.
     pub publish: Vec<api::spec::PortRange>,
-    /// Directories whose content must outlive a container.
+    /// The directories whose content must outlive a container.
     pub volumes: Vec<String>,
-    /// Where these facts are from, in words.
+    /// Free text that names the source of the information in this entry.
     pub provenance: String,
-    /// What a person should know before relying on it.
+    /// Caveats that a user should read before relying on the app.
     pub notes: Option<String>,
-    /// Replaces the image's command.
+    /// The command that replaces the image's default command.
     pub command: Option<Vec<String>>,
-    /// Whether it does without its address: settings that refer to the address are then left out.
+    /// Whether the app can run without a public address. Settings that refer to the address are then omitted.
     pub url_optional: bool,
-    /// The database it wants.
+    /// The app's database requirement, if it uses a database.
     pub database: Option<Database>,
-    /// Other apps that must run beside it.
+    /// The other apps that must run alongside this one.
     pub needs: BTreeSet<String>,
-    /// Its environment variables.
+    /// The app's environment variables, by name.
     pub settings: BTreeMap<String, Setting>,
-    /// How its health is found out.
+    /// The app's health check.
     pub check: Option<Check>,
-    /// How it is a database for other apps, if it can be one.
+    /// The details for using this app as another app's database, if it is a database.
     pub provider: Option<DatabaseProvider>,
-    /// How it is made from a distribution's packages.
+    /// The instructions for building the app's image from distribution packages.
     pub packages: Option<Packages>,
 }
 
-/// The table `[packages]` of an app.
+/// The `[packages]` table: how to build an app's image from distribution packages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packages {
     /// The Debian release that the packages come from.
     pub release: &'static str,
-    /// Names of packages, beside the base.
+    /// The packages to install in addition to the base system.
     pub install: Vec<String>,
-    /// Files by their absolute paths. What begins as a script does can be run.
+    /// The contents of extra files, by absolute path. A file that starts with `#!` is made executable.
     pub files: BTreeMap<String, String>,
-    /// Commands of a shell, run once while the image is made, after the files are there. They need no network.
+    /// Shell commands that run once during the build, after the files are written. They must not need a network.
     pub run: Vec<String>,
-    /// Files that are compiled for the image.
+    /// An optional build stage that compiles files for the image.
     pub compile: Option<Compile>,
-    /// Program and arguments.
+    /// The program that the container runs, with its arguments.
     pub command: Vec<String>,
-    /// What asks it to stop; SIGTERM when absent.
+    /// The signal that stops the container. The default is SIGTERM.
     pub stop_signal: Option<String>,
-    /// Instead of the app's own.
+    /// Overrides the app's HTTP port.
     pub web: Option<u16>,
-    /// Instead of the app's own.
+    /// Overrides the app's list of ports.
     pub ports: Option<Vec<Port>>,
-    /// Instead of the app's own.
+    /// Overrides the app's volumes.
     pub volumes: Option<Vec<String>>,
-    /// Instead of the app's own.
+    /// Overrides the app's health check.
     pub check: Option<Check>,
 }
 
@@ -98,27 +98,27 @@ pub struct Compile {
     pub run: Vec<String>,
 }
 
-/// How an app is another's database: which of its settings say what is made at its first start.
+/// The `[serves]` table of a database app: its engine and port, and the settings that name the database and user to create at its
+/// first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DatabaseProvider {
-    /// What kind of database it is.
     pub engine: Engine,
-    /// Where it answers.
+    /// The port that the database listens on.
     pub port: u16,
-    /// The setting with the database's name; none: there is no such thing.
+    /// The setting that holds the database's name. `None` if the app has no such setting.
     pub database: Option<String>,
-    /// The setting with the user's name.
+    /// The setting that holds the database user's name.
     pub user: Option<String>,
-    /// The setting with the user's password.
+    /// The setting that holds the database user's password.
     pub password: Option<String>,
 }
 
 /// A port with its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Port {
-    /// 1 to 65535.
+    /// The port number, from 1 to 65535.
     pub number: u16,
-    /// TCP unless written `53/udp`.
+    /// The protocol: TCP, unless the port is written like `53/udp`.
     pub protocol: Protocol,
 }
 
@@ -131,42 +131,40 @@ impl fmt::Display for Port {
     }
 }
 
-/// The database an app wants.
+/// The `[database]` table: the database that an app requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// At least one, the preferred first.
+    /// The supported engines, in order of preference. Never empty.
     pub engines: Vec<Engine>,
-    /// Whether it keeps its data in its volumes when it gets none: settings that refer to the database are then left out.
+    /// Whether the app can run without a database and store its data in its volumes. Settings that refer to the database are then
+    /// omitted.
     pub optional: bool,
-    /// What the app calls an engine, where it is another word than ours: `postgres`, `pgsql`, `mysqli`.
+    /// The app's own names for engines, where they differ from Roost's: `postgres`, `pgsql`, `mysqli`.
     pub engine_names: BTreeMap<Engine, String>,
 }
 
 impl Database {
-    /// The app's own word for this engine.
+    /// Returns the name that the app uses for `engine`.
     pub fn engine_name(&self, engine: Engine) -> &str {
         self.engine_names.get(&engine).map_or(engine.as_str(), String::as_str)
     }
 }
 
-/// A kind of database.
+/// A database engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Engine {
     /// MySQL or MariaDB.
     Mysql,
-    /// PostgreSQL.
     Postgresql,
-    /// MongoDB.
     Mongodb,
     /// Redis or Valkey.
     Redis,
 }
 
 impl Engine {
-    /// All there are.
     pub const ALL: [Self; 4] = [Self::Mysql, Self::Postgresql, Self::Mongodb, Self::Redis];
 
-    /// The word for it in files and on the command line.
+    /// Returns the engine's name in catalogue files and on the command line.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Mysql => "mysql",
@@ -176,7 +174,7 @@ impl Engine {
         }
     }
 
-    /// The engine of this word.
+    /// Returns the engine with this name, if there is one.
     pub fn from_name(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|engine| engine.as_str() == word)
     }
@@ -191,38 +189,39 @@ impl fmt::Display for Engine {
 /// An environment variable of an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Where its value comes from when nobody gives one.
+    /// The source of the value if the user does not set one.
     pub source: Source,
-    /// It is set only with this engine.
+    /// If present, the variable is only set when the app uses this database engine.
     pub engine: Option<Engine>,
-    /// Its value is nobody's business, even if a person gave it.
+    /// Whether the value is treated as a secret, even if the user supplied it.
     pub sensitive: bool,
-    /// What it is, in one line.
+    /// A one-line description of the setting.
     pub about: Option<String>,
 }
 
-/// Where a setting's value comes from when nobody gives one.
+/// The source of a setting's value if the user does not set one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// This text, with its references filled in.
+    /// A template whose references are substituted.
     Value(Template),
-    /// Generated, once.
+    /// A random secret that is generated once.
     Secret {
-        /// Characters, or bytes when it has a form.
+        /// The length in characters, or in bytes if `form` is an encoding such as hex.
         length: usize,
-        /// How it is written.
+        /// The encoding of the secret.
         form: Form,
-        /// What stands before it: `neo4j/`, `base64:`.
+        /// A fixed prefix, such as `neo4j/` or `base64:`.
         prefix: String,
     },
-    /// From nowhere: it must be given.
+    /// There is no default, and the user must set a value.
     Required,
-    /// From nowhere: it is left out.
+    /// There is no default, and the variable is omitted unless the user sets it.
     Optional,
 }
 
 impl App {
-    /// The app as it is when it is made from packages; nothing when it cannot be. The image is to be named by whoever makes it.
+    /// Returns the app with the overrides of its `[packages]` table applied, or `None` if it has no such table. The caller must
+    /// set the name of the built image.
     pub fn packaged(&self) -> Option<Self> {
         let packages = self.packages.as_ref()?;
         let mut app = self.clone();
@@ -235,19 +234,19 @@ impl App {
     }
 }
 
-/// How an app's health is found out.
+/// An app's health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// This path on its web port.
+    /// An HTTP request for this path on the app's web port.
     Http(String),
-    /// A connection to this port.
+    /// A TCP connection to this port.
     Tcp(u16),
-    /// A command in the container.
+    /// A command that runs in the container.
     Command(Vec<String>),
 }
 
 impl Source {
-    /// What its text refers to.
+    /// Returns the references in the value's template.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         let text = match self {
             Self::Value(text) => Some(text),
@@ -256,7 +255,7 @@ impl Source {
         text.into_iter().flat_map(Template::references)
     }
 
-    /// The other settings its text refers to.
+    /// Returns the names of the other settings that the value's template refers to.
     pub fn settings(&self) -> impl Iterator<Item = &str> {
         self.references().filter_map(|reference| match reference {
             Reference::Secret(name) | Reference::Setting(name) => Some(name.as_str()),

@@ -1,4 +1,4 @@
-//! All apps together: those that are compiled in, and a user's own.
+//! The collection of all apps: the built-in ones and the user's own.
 
 use crate::{
     app::{App, Engine},
@@ -8,25 +8,26 @@ use crate::{
 use api::error::suggest;
 use std::collections::BTreeMap;
 
-/// The files of `apps`, in the order of their names.
+/// The name and text of each file in `apps`, sorted by name.
 const FILES: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/apps.rs"));
 
-/// Names that are suggested at most.
+/// The maximum number of app names that are suggested for a mistyped one.
 const MAX_SUGGESTIONS: usize = 5;
 
-/// Apps by their names. What each needs is among them.
+/// A set of apps, by name. Every dependency of an app is also in the set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalogue {
     apps: BTreeMap<String, App>,
 }
 
 impl Catalogue {
-    /// The apps that are compiled in.
+    /// Returns the catalogue of the apps that are compiled into the binary.
     pub fn builtin() -> Result<Self, ValidationErrors> {
         Self::default().extended(FILES.iter().copied())
     }
 
-    /// These apps and more, each given as its name and the text of its file. One of the same name takes the other's place.
+    /// Returns a copy of this catalogue with more apps, each passed as its name and file text. A new app replaces an existing one
+    /// of the same name.
     pub fn extended<'a>(&self, files: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self, ValidationErrors> {
         let mut apps = self.apps.clone();
         let mut errors = Vec::new();
@@ -41,7 +42,7 @@ impl Catalogue {
                 Err(problems) => errors.extend(problems.0),
             }
         }
-        // What is not there because it could not be read would be complained about twice.
+        // Check dependencies only if every file parsed. Otherwise an invalid app would also be reported as missing.
         if errors.is_empty() {
             errors = cross_app_checks::check(&apps);
             for (id, text) in texts {
@@ -52,22 +53,22 @@ impl Catalogue {
         if errors.is_empty() { Ok(Self { apps }) } else { Err(ValidationErrors(errors)) }
     }
 
-    /// All of them, by name.
+    /// Returns all apps, sorted by name.
     pub fn apps(&self) -> impl Iterator<Item = &App> {
         self.apps.values()
     }
 
-    /// The app of this name.
     pub fn get(&self, id: &str) -> Option<&App> {
         self.apps.get(id)
     }
 
-    /// The app that is another's database of this kind: of several the first by name, of ours and a user's own alike.
+    /// Returns the app that provides databases of this engine. If several do, the first by name wins, whether built-in or
+    /// user-defined.
     pub fn database_provider(&self, engine: Engine) -> Option<&App> {
         self.apps().find(|app| app.provider.as_ref().is_some_and(|provider| provider.engine == engine))
     }
 
-    /// The app of this name, or a sentence with those that were probably meant.
+    /// Returns the app named `id`, or an error that suggests similar names.
     pub fn find(&self, id: &str) -> Result<&App, RequestError> {
         self.get(id).ok_or_else(|| RequestError::UnknownApp {
             id: id.to_owned(),
@@ -75,7 +76,7 @@ impl Catalogue {
         })
     }
 
-    /// Names of apps that a mistyped word may have meant, the nearest first: by name, or by a word of the title.
+    /// Returns the names of apps whose name or a word of whose title is similar to `word`, closest first.
     pub fn similar_names(&self, word: &str) -> Vec<&str> {
         let letters = |app: &App| {
             let words = app.title.split(|c: char| !c.is_alphanumeric()).chain([app.id.as_str()]);
@@ -86,14 +87,14 @@ impl Catalogue {
         near.into_iter().map(|(_, id)| id).take(MAX_SUGGESTIONS).collect()
     }
 
-    /// What must run before this app, each after what it needs itself. Empty for an app that needs nothing, or is unknown.
+    /// Returns an app's transitive dependencies in start order. The list is empty if the app has none or is unknown.
     pub fn dependencies(&self, id: &str) -> Vec<&App> {
         let mut ordered = Vec::new();
         self.collect_dependencies(id, &mut ordered);
         ordered
     }
 
-    /// Ends, since no app that is here needs itself.
+    /// Appends the dependencies of `id` depth-first. The recursion ends because a catalogue has no dependency cycles.
     fn collect_dependencies<'a>(&'a self, id: &str, ordered: &mut Vec<&'a App>) {
         for need in self.get(id).into_iter().flat_map(|app| &app.needs) {
             if let Some(app) = self.get(need)
@@ -105,7 +106,7 @@ impl Catalogue {
         }
     }
 
-    /// Apps by the shelf they stand on.
+    /// Returns the apps grouped by category.
     pub fn categories(&self) -> BTreeMap<&str, Vec<&App>> {
         let mut categories: BTreeMap<&str, Vec<&App>> = BTreeMap::new();
         for app in self.apps() {

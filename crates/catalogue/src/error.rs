@@ -1,4 +1,4 @@
-//! What is wrong, in sentences: with a file of the catalogue, or with a request.
+//! The error types for invalid catalogue files and invalid requests.
 
 use crate::{
     app::Engine,
@@ -7,17 +7,17 @@ use crate::{
 use api::{Error, Kind};
 use std::fmt;
 
-/// One thing that is wrong with a file, and what would be right.
+/// One validation error in a catalogue file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{file}{}: {says}", line_suffix(*line))]
 pub struct ValidationError {
-    /// `apps/wordpress.toml`.
+    /// The path of the file, such as `apps/wordpress.toml`.
     pub file: String,
-    /// Where in it, from 1; 0 when it is the whole file.
+    /// The line number, counted from 1. It is 0 for an error about the whole file.
     pub line: usize,
-    /// `ports`, `settings.WORDPRESS_DB_HOST.value`; empty when it is the whole file.
+    /// The dotted path of the field, such as `settings.WORDPRESS_DB_HOST.value`. It is empty for an error about the whole file.
     pub field: String,
-    /// The sentence, without the file.
+    /// The error message, without the file name and line.
     pub says: String,
 }
 
@@ -25,7 +25,7 @@ fn line_suffix(line: usize) -> String {
     if line == 0 { String::new() } else { format!(", line {line}") }
 }
 
-/// Everything that is wrong with one file or several. Never empty.
+/// All validation errors of one or more catalogue files. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidationErrors(pub Vec<ValidationError>);
 
@@ -49,81 +49,74 @@ impl From<ValidationErrors> for Error {
     }
 }
 
-/// Why an app cannot be made as asked for.
+/// The reason why an app cannot be instantiated as requested.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The catalogue has no such app.
     #[error("there is no app {id}")]
     UnknownApp {
-        /// As typed.
+        /// The app name that the user typed.
         id: String,
-        /// Apps that may have been meant, the nearest first.
+        /// Similar app names to suggest, closest first.
         near: Vec<String>,
     },
     /// The app has no such setting.
     #[error("{app} has no setting {setting}")]
     UnknownSetting {
-        /// The app.
         app: String,
-        /// As typed.
+        /// The setting name that the user typed.
         setting: String,
-        /// The one that was probably meant.
+        /// A similar setting name to suggest.
         near: Option<String>,
     },
-    /// Settings that must be given are not.
+    /// The request has no values for some required settings.
     #[error("{app} must be told {}: give each with -s, as in -s {}=…", join_and(settings), first_or_empty(settings))]
     MissingSettings {
-        /// The app.
         app: String,
-        /// All that are missing, with what they are.
+        /// The names of the missing settings.
         settings: Vec<String>,
-        /// What they are, in the same order, where the catalogue says it.
+        /// A `NAME: description` line for each missing setting that has a description.
         about: Vec<String>,
     },
-    /// A value no environment variable can have.
+    /// A setting's value is too long for an environment variable, or contains a NUL byte.
     #[error("the value of {setting} cannot be one: at most {most} bytes, none of them 0")]
     BadValue {
-        /// Which setting.
         setting: String,
-        /// Most bytes a value has.
+        /// The maximum size of a value in bytes.
         most: usize,
     },
-    /// A setting needs the address, and there is none.
+    /// A setting refers to the app's public address, but the request has none.
     #[error("{app} must know the address people reach it at: give it with -u, as in -u {app}.example.org")]
     MissingUrl {
-        /// The app.
         app: String,
     },
-    /// The address is none.
+    /// The public address is not a valid host name or URL.
     #[error("{url:?} is not an address: write a name, as in blog.example.org, or a URL, as in https://example.org/blog")]
     BadUrl {
-        /// As typed.
+        /// The address that the user typed.
         url: String,
     },
-    /// It needs a database, and there is none.
+    /// The app requires a database, but the request has none.
     #[error("{app} needs a database: {}", describe_engines(possible))]
     MissingDatabase {
-        /// The app.
         app: String,
-        /// What it can use, the preferred first.
+        /// The engines that the app supports, in order of preference.
         possible: Vec<Engine>,
     },
-    /// It cannot use this kind of database.
+    /// The app does not support the requested database engine.
     #[error("{app} cannot use {engine}: {}", describe_engines(possible))]
     WrongEngine {
-        /// The app.
         app: String,
-        /// What it was given.
+        /// The engine that was requested.
         engine: Engine,
-        /// What it can use; nothing when it uses no database.
+        /// The engines that the app supports. Empty if it uses no database.
         possible: Vec<Engine>,
     },
-    /// Another app that must run beside it was not named.
+    /// The request has no host for one of the app's dependencies.
     #[error("{app} needs {need} beside it, and was not told where that is")]
     MissingNeed {
-        /// The app.
         app: String,
-        /// What it needs.
+        /// The name of the app that is required.
         need: String,
     },
 }
@@ -151,7 +144,7 @@ fn describe_engines(possible: &[Engine]) -> String {
     if words.is_empty() { "it uses no database".to_owned() } else { join_or(&words) }
 }
 
-/// What the file of an app is called.
+/// Returns the path of an app's catalogue file, as shown in errors.
 pub fn file_name(id: &str) -> String {
     format!("apps/{id}.toml")
 }

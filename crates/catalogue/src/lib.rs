@@ -1,12 +1,12 @@
-//! The app store's catalogue: one readable file for each app, read and checked, searched, and turned into what is run.
+//! The app store's catalogue: parses, validates and searches one TOML file per app, and turns an app into containers.
 //!
-//! *Invariant:* nothing here touches a file, a clock or a socket. The catalogue is compiled in, a user's own files are
-//! handed in as text, and secrets come from whoever asks. What [`parse`] has let through can be instantiated: each reference
-//! leads somewhere, and none in a circle.
+//! *Invariant:* this crate does no I/O and reads no clock. The built-in catalogue is compiled in, a user's own files are passed
+//! in as text, and the caller supplies the random secrets. Any app that [`parse`] accepts can be instantiated: every reference
+//! resolves, and there are no cycles.
 //!
-//! The way of an app: `apps/<id>.toml` → [`parse`] → [`App`] → [`Catalogue`], which knows that what it needs is there →
-//! [`instantiate`] with a [`Request`] → [`Instance`]: image, environment, ports, volumes, check. An [`Order`] puts an app together with all
-//! that it needs, and gives its containers.
+//! [`parse`] turns `apps/<id>.toml` into an [`App`]. A [`Catalogue`] holds the apps and checks that their dependencies exist.
+//! [`instantiate`] combines an app with a [`Request`] into an [`Instance`]: image, environment, ports, volumes and health check.
+//! An [`Installation`] does this for an app and all its dependencies, and returns their containers.
 
 mod address;
 mod app;

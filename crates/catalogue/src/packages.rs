@@ -1,16 +1,18 @@
-//! Apps made from a distribution's packages, for machines that reach nothing but its mirror: packages, files, steps.
+//! Generates the Dockerfile that builds an app from distribution packages, for servers that can only reach a package mirror.
 //!
-//! What is made of it is a recipe as `roost build` reads it, on top of a small system that all of them share. Pure.
+//! All such images share one minimal base system. This module does no I/O.
 
 use crate::app::{Compile, Packages};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeMap, fmt::Write as _};
 
-/// Characters of an image's tag.
+/// The number of hex digits in a generated image tag.
 const TAG_LENGTH: usize = 12;
 
-/// Installs what follows. Lists and archives of packages are kept beside the images, for the next app. No package starts a service while
-/// it is installed (invoke-rc.d(8), `policy-rc.d`), and none waits for the disk: the image is made to last once it is whole.
+/// The start of a `RUN` instruction that installs the packages that are appended to it.
+///
+/// Package lists and archives stay in cache mounts for later builds. `policy-rc.d` stops packages from starting services (see
+/// invoke-rc.d(8)). dpkg does not sync files, because the image store syncs the finished image.
 const INSTALL_STEP: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
     --mount=type=cache,id=apt-archives,target=/var/cache/apt,sharing=locked \
     printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d && \
@@ -18,19 +20,19 @@ const INSTALL_STEP: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/
     apt-get install -qy --no-install-recommends -o Dpkg::Use-Pty=0 -o DPkg::Options::=--force-unsafe-io";
 
 impl Packages {
-    /// Whose packages.
+    /// The distribution that the packages come from.
     pub const DISTRIBUTION: &str = "debian";
     /// The supported releases. The first is the default on every server, because the release decides the major version of a database.
     pub const RELEASES: [&str; 2] = ["bookworm", "trixie"];
-    /// Directory of the files in what the recipe copies from.
+    /// The directory in the build context that holds the app's extra files.
     const FILES_DIR: &str = "files";
-    /// The same for the files of the compile stage.
+    /// The directory in the build context that holds the source files of the compile stage.
     const SOURCES_DIR: &str = "sources";
 
-    /// Name of the base: the smallest system there is of the release, with its package manager.
+    /// The name of the base image in generated recipes: a minimal Debian system with its package manager.
     pub const BASE: &str = "packages/debian:bookworm";
 
-    /// Name of the image that the recipe makes. Other packages or files give another name.
+    /// Returns the name of the image that the recipe builds. The tag is a digest, so it changes with the packages and files.
     pub fn image(&self, app: &str) -> String {
         let sources = self.compile.iter().flat_map(|compile| &compile.files);
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
@@ -42,17 +44,17 @@ impl Packages {
         }
     }
 
-    /// Name of the base of its release, which takes the place of [`Self::BASE`] in a build.
+    /// Returns the name of the base image for this release, which replaces [`Self::BASE`] in a build.
     pub fn base(&self) -> String {
         format!("packages/{}:{}", Self::DISTRIBUTION, self.release)
     }
 
-    /// The recipe that makes the image.
+    /// Returns the Dockerfile text that builds the image.
     pub fn recipe(&self) -> String {
         self.recipe_with(INSTALL_STEP)
     }
 
-    /// The recipe in which `install` begins each step that installs packages.
+    /// Returns the recipe with `install` as the start of each step that installs packages.
     fn recipe_with(&self, install: &str) -> String {
         let own = format!("{install} {}", self.install.join(" "));
         let mut text = match &self.compile {
@@ -69,8 +71,9 @@ impl Packages {
         text
     }
 
-    /// The recipe as a server builds it, and the id of a secret that the build request must offer. With that secret, the steps that
-    /// install packages get the server's network and apt settings. The image's content and name do not depend on them.
+    /// Returns the recipe as a server builds it, and the id of a secret that the build request must include. The steps that mount
+    /// this secret install packages, and get the server's network and apt settings. These do not affect the image's content or
+    /// name.
     pub fn recipe_for_server(&self) -> (String, String) {
         // No line of `run` can name this id, because the id is a digest of those lines.
         let compile = self.compile.iter().flat_map(|compile| &compile.run);
@@ -79,7 +82,7 @@ impl Packages {
         (self.recipe_with(&INSTALL_STEP.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
     }
 
-    /// What the recipe copies from: relative paths and contents.
+    /// Returns the files of the recipe's build context, as relative paths with their contents.
     pub fn context(&self) -> Vec<(String, Vec<u8>)> {
         let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES_DIR, file));
         let all = self.files.iter().map(|file| (Self::FILES_DIR, file)).chain(sources);
@@ -88,10 +91,11 @@ impl Packages {
 }
 
 impl Compile {
-    /// Holds the archives of `unpack`.
+    /// The directory in the image where the packages in `unpack` are downloaded.
     const ARCHIVES_DIR: &str = "/usr/src/roost";
 
-    /// The stages that install the app's packages with `own`, compile on top of them, and begin the image with the result.
+    /// Returns three Dockerfile stages. The first installs the app's packages with the step `own`, the second compiles on top of
+    /// it, and the last copies the result onto the first.
     fn stages(&self, own: &str, install: &str) -> String {
         let (base, archives) = (Packages::BASE, Self::ARCHIVES_DIR);
         let (download, unpack) = if self.unpack.is_empty() {
@@ -113,7 +117,7 @@ impl Compile {
     }
 }
 
-/// The steps that copy files from a folder of the context and then run commands.
+/// Returns Dockerfile steps that copy `files` from a directory of the build context and then execute the commands in `run`.
 fn copy_and_run_steps(directory: &str, files: &BTreeMap<String, String>, run: &[String]) -> String {
     let copy = |(path, content): (&String, &String)| {
         format!("COPY --chmod={} {directory}{path} {path}\n", if content.starts_with("#!") { 755 } else { 644 })
@@ -121,7 +125,7 @@ fn copy_and_run_steps(directory: &str, files: &BTreeMap<String, String>, run: &[
     files.iter().map(copy).chain(run.iter().map(|line| format!("RUN {line}\n"))).collect()
 }
 
-/// The first digits of a digest of these texts.
+/// Returns an image tag: the first hex digits of the SHA-256 digest of `texts`.
 fn digest_tag(texts: &[String]) -> String {
     let mut hash = Sha256::new();
     for text in texts {

@@ -1,26 +1,26 @@
-//! Finding apps by words: of their names and titles, of the shelf they stand on, of what they are for.
+//! Searches the catalogue by the names, titles, categories and summaries of apps.
 
 use crate::{app::App, catalogue::Catalogue};
 use std::cmp::Reverse;
 
-/// What was found.
+/// The result of a catalogue search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchResults<'a> {
-    /// Apps in which every word stands, the best first.
+    /// The apps that match every search word, best match first.
     pub apps: Vec<&'a App>,
-    /// When there are none: names that may have been meant.
+    /// Similar app names to suggest. Only filled if no app matches.
     pub suggestions: Vec<&'a str>,
 }
 
-/// How much a place where a word stands is worth: the whole name or title, its beginning, a word's beginning, anywhere in it.
+/// The scores for a match in an app's name or title: an exact match, a prefix, the prefix of a word, and any substring.
 const NAME_SCORES: [u32; 4] = [100, 60, 50, 35];
-/// The same for the category.
+/// The scores for a match in an app's category, in the order of `NAME_SCORES`.
 const CATEGORY_SCORES: [u32; 4] = [20, 18, 18, 10];
-/// The same for the summary.
+/// The scores for a match in an app's summary, in the order of `NAME_SCORES`.
 const SUMMARY_SCORES: [u32; 4] = [14, 12, 12, 6];
 
 impl Catalogue {
-    /// Apps in which every one of these words stands, without regard to case. No words: all apps.
+    /// Returns the apps that match all of `words`, ignoring case. An empty query matches every app.
     pub fn search(&self, words: &str) -> SearchResults<'_> {
         let words: Vec<String> = words.split_whitespace().map(str::to_lowercase).collect();
         let mut ranked: Vec<(Reverse<u32>, &App)> =
@@ -42,7 +42,7 @@ impl Catalogue {
     }
 }
 
-/// How well an app fits these words; nothing when one of them stands nowhere.
+/// Returns an app's total score for `words`, or `None` if any word does not match.
 fn rank(app: &App, words: &[String]) -> Option<u32> {
     words.iter().try_fold(0_u32, |sum, word| {
         let name = match_score(&app.id, word, NAME_SCORES).max(match_score(&app.title, word, NAME_SCORES));

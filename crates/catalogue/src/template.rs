@@ -1,72 +1,69 @@
-//! Text of a setting with references in it: `${database.host}:${database.port}`.
+//! Templates for setting values, with references such as `${database.host}:${database.port}`.
 
 use crate::word_list::join_or;
 use std::fmt;
 
-/// Text in pieces: some as written, some to be filled in.
+/// A parsed template: a sequence of literal text and references.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(pub Vec<Piece>);
 
-/// A piece of a text.
+/// One element of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// As written.
+    /// Literal text.
     Plain(String),
-    /// To be filled in.
+    /// A reference, which is replaced by its value.
     Reference(Reference),
 }
 
-/// What a text refers to.
+/// The target of a `${…}` reference in a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reference {
-    /// `${name}`: what the instance is called, which is its name in DNS too.
+    /// `${name}`: the instance's name, which is also its DNS name.
     Name,
-    /// `${url}`: the address people reach it at.
+    /// `${url}`: the app's public address, or a part of it.
     Url(UrlPart),
-    /// `${database.host}`: how its database is reached.
+    /// `${database.host}` and similar: one of the connection details of the app's database.
     Database(DatabasePart),
-    /// `${needs.redis.host}`: where another app is.
+    /// `${needs.redis.host}`: the host of a dependency.
     Need(String),
-    /// `${secret.TOKEN}`: a setting that is generated.
+    /// `${secret.TOKEN}`: the value of a generated setting.
     Secret(String),
-    /// `${setting.USER}`: any other setting.
+    /// `${setting.USER}`: the value of any other setting.
     Setting(String),
 }
 
-/// Which part of the address.
+/// The part of an app's public address that a reference selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UrlPart {
-    /// `https://blog.example.org/path`, without a slash at the end.
+    /// The whole URL without a trailing slash, such as `https://blog.example.org/path`.
     Whole,
-    /// `blog.example.org`.
+    /// The host name, such as `blog.example.org`.
     Host,
-    /// `https`.
+    /// The scheme: `http` or `https`.
     Scheme,
 }
 
-/// Which part of the access to a database.
+/// The connection detail of a database that a reference selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabasePart {
-    /// The app's own word for the engine.
+    /// The app's own name for the database engine.
     Engine,
-    /// Where it is.
     Host,
-    /// At which port.
     Port,
     /// The database's name.
     Name,
-    /// Who connects.
+    /// The database user that the app connects as.
     User,
-    /// With which password.
     Password,
-    /// All of it: `engine://user:password@host:port/name`, with what is special in URLs escaped.
+    /// The connection URL `engine://user:password@host:port/name`, with special characters percent-encoded.
     Url,
 }
 
-/// Parts of an address by the word after the dot.
+/// Maps the suffix of a `${url.…}` reference to the part that it selects.
 const URL_PARTS: [(&str, UrlPart); 2] = [("host", UrlPart::Host), ("scheme", UrlPart::Scheme)];
 
-/// Parts of a database's access by the word after the dot.
+/// Maps the suffix of a `${database.…}` reference to the part that it selects.
 const DATABASE_PARTS: [(&str, DatabasePart); 7] = [
     ("engine", DatabasePart::Engine),
     ("host", DatabasePart::Host),
@@ -78,7 +75,7 @@ const DATABASE_PARTS: [(&str, DatabasePart); 7] = [
 ];
 
 impl Template {
-    /// Takes a text apart; says what is wrong with a reference that is none.
+    /// Parses a template. Returns an error message if a reference is malformed or unknown.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut rest = text;
@@ -93,7 +90,7 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// What it refers to.
+    /// Returns the references in this template.
     pub fn references(&self) -> impl Iterator<Item = &Reference> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Plain(_) => None,

@@ -1,11 +1,11 @@
-//! Words in a row, as a sentence has them.
+//! Joins words into English lists for error messages.
 
-/// `a`, `a and b`, `a, b and c`.
+/// Joins words with commas and a final "and": `a, b and c`.
 pub fn join_and<T: AsRef<str>>(words: &[T]) -> String {
     join_with(words, "and")
 }
 
-/// `a`, `a or b`, `a, b or c`.
+/// Joins words with commas and a final "or": `a, b or c`.
 pub fn join_or<T: AsRef<str>>(words: &[T]) -> String {
     join_with(words, "or")
 }

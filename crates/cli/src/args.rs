@@ -1,4 +1,4 @@
-//! The command table: every command with its arguments. A command's doc comment is its manual.
+//! The top-level commands and the arguments of host commands. The doc comment of a command is its `--help` text.
 
 use crate::{
     command::{
@@ -26,8 +26,8 @@ pub struct Cli {
     pub global: Global,
 }
 
-// `defer`: what a command takes is defined when it is asked for. Only here, where what commands hold has their texts: texts that stand
-// above a variant would lose against those.
+// `defer` makes clap define a command's arguments only when the command is used. It is set only here, where the help text is on
+// the argument structs: with `defer`, a struct's help text would override a doc comment on the variant.
 #[derive(Subcommand)]
 #[command(defer = true)]
 pub enum Command {
@@ -117,7 +117,7 @@ pub enum Command {
     ///
     /// Example: roost metrics
     Metrics {
-        /// Show those of this server's containers, and not those of the cluster
+        /// Show the metrics of this server's containers instead of the cluster's metrics
         server: Option<api::Name>,
     },
     Version(ls::VersionArgs),
@@ -132,7 +132,7 @@ pub enum HostCommand {
     ///
     /// Example: roost down -y
     Down {
-        /// Changes nothing: the command asks no question
+        /// Accepted for scripts; has no effect, because the command does not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -160,10 +160,10 @@ pub enum HostCommand {
         /// bash, elvish, fish, powershell or zsh
         shell: String,
     },
-    /// Write the man pages into a folder
+    /// Write the man pages to a directory
     #[command(hide = true)]
     Man {
-        /// The folder
+        /// The output directory
         folder: PathBuf,
     },
 }
@@ -173,50 +173,50 @@ pub enum HostCommand {
 /// Example: roost up -d
 #[derive(Args, Clone)]
 pub struct UpArgs {
-    /// Come back once it runs, and keep it running in the background
+    /// Return once Roost is running, and leave it running in the background
     #[arg(short, long)]
     pub detach: bool,
-    /// Address other servers reach this one at; found out when absent
+    /// Address at which other servers reach this one (default: detected automatically)
     #[arg(long, value_name = "IP")]
     pub advertise: Option<IpAddr>,
-    /// Name of this server; its host name when absent
+    /// Name of this server (default: its host name)
     #[arg(long)]
     pub name: Option<Name>,
     /// Name of the cluster
     #[arg(long, default_value = "home")]
     pub cluster: Name,
-    /// Addresses of all containers of the cluster
+    /// Address range for all containers in the cluster
     #[arg(long, default_value = "10.0.0.0/16", value_name = "CIDR")]
     pub range: String,
-    /// Prefix length of each server's own part of them
+    /// Prefix length of the subnet that each server gets from --range
     #[arg(long, default_value_t = 24, value_name = "BITS")]
     pub prefix: u8,
-    /// Names of containers end in this
+    /// DNS domain for container names
     #[arg(long, default_value = "internal")]
     pub domain: String,
-    /// How the containers of several servers reach each other
+    /// How containers on different servers reach each other
     #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
     pub network: DefaultNetworkType,
-    /// Give containers of the cluster's own network IPv6 addresses too
+    /// Also give containers in the default network IPv6 addresses
     #[arg(long)]
     pub ipv6: bool,
 }
 
-/// Types that the cluster's own network can have.
+/// The network types available for the cluster's default network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum DefaultNetworkType {
-    /// In packets between the servers, which others on their way can read
+    /// Unencrypted VXLAN tunnels between the servers
     Vxlan,
-    /// The same for what clients send; containers reach each other by routes, for servers on one link
+    /// Plain routes between servers on the same link; traffic from external clients still uses VXLAN
     Routed,
-    /// As routed, with routes that the servers tell each other and your routers (BGP)
+    /// Like routed, but the servers announce the routes to each other and to your routers over BGP
     Bgp,
-    /// Everything between two servers is encrypted (WireGuard)
+    /// WireGuard tunnels, which encrypt all traffic between servers
     Wireguard,
 }
 
 impl DefaultNetworkType {
-    /// As the cluster remembers it.
+    /// Converts the flag value to the API's network type.
     pub const fn kind(self) -> NetworkType {
         match self {
             Self::Vxlan => NetworkType::Vxlan,
@@ -234,16 +234,16 @@ impl DefaultNetworkType {
 pub struct JoinArgs {
     /// The token, or - to read it from standard input
     pub token: String,
-    /// Name of this server; its host name when absent
+    /// Name of this server (default: its host name)
     #[arg(long)]
     pub name: Option<Name>,
-    /// Address other servers reach this one at; the one it connects from when absent
+    /// Address at which other servers reach this one (default: the address it connects from)
     #[arg(long, value_name = "IP")]
     pub advertise: Option<IpAddr>,
-    /// Addresses of this server's containers; the next free ones when absent
+    /// Subnet for this server's containers (default: the next free one)
     #[arg(long, value_name = "CIDR")]
     pub subnet: Option<String>,
-    /// Labels for constraints
+    /// Set a server label, for use in placement constraints
     #[arg(long, value_name = "KEY=VALUE")]
     pub label: Vec<String>,
 }
@@ -254,19 +254,19 @@ pub enum SandboxVerb {
     ///
     /// Example: roost sandbox up --servers 3
     Up {
-        /// How many servers
+        /// Number of servers
         #[arg(long, short, default_value_t = 3)]
         servers: u16,
-        /// How containers of several servers reach each other
+        /// How containers on different servers reach each other
         #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
         network: DefaultNetworkType,
-        /// Give containers of the cluster's own network IPv6 addresses too
+        /// Also give containers in the default network IPv6 addresses
         #[arg(long)]
         ipv6: bool,
         #[command(flatten)]
         which: SandboxNameArgs,
     },
-    /// Remove a sandbox and everything in it, also one that crashed
+    /// Remove a sandbox and everything in it, even after a crash
     ///
     /// Example: roost sandbox down
     Down(SandboxNameArgs),
@@ -275,31 +275,33 @@ pub enum SandboxVerb {
     /// Example: roost sandbox list
     #[command(visible_alias = "ls")]
     List {
-        /// table or json
+        /// Output format
         #[arg(short, long, default_value = "table", value_parser = ["table", "json"])]
         output: String,
     },
-    /// Run a command in a server, a shell when none is given. `outside` is a client beside the servers
+    /// Run a command or a shell on a sandbox server
+    ///
+    /// The name `outside` selects a client machine on the same network as the servers.
     ///
     /// Example: roost sandbox enter s2 -- ip addr
     Enter {
         #[command(flatten)]
         which: SandboxNameArgs,
-        /// s1, s2, … or outside
+        /// The server (s1, s2, …), or outside for the client machine
         server: String,
-        /// Program and arguments
+        /// Program and arguments (default: a shell)
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
-    /// Pull a server's network cable
+    /// Disconnect a server from the network
     ///
     /// Example: roost sandbox cut s2
     Cut(SandboxServerArgs),
-    /// Put the cable back, and end what `slow` began
+    /// Restore a server's network after `cut` or `slow`
     ///
     /// Example: roost sandbox heal s2
     Heal(SandboxServerArgs),
-    /// Power a server off at once
+    /// Power a server off immediately
     ///
     /// Example: roost sandbox kill s2
     Kill(SandboxServerArgs),
@@ -307,22 +309,22 @@ pub enum SandboxVerb {
     ///
     /// Example: roost sandbox start s2
     Start(SandboxServerArgs),
-    /// Make a server's network slow and lossy until healed
+    /// Add latency and packet loss to a server's network until `heal`
     ///
     /// Example: roost sandbox slow s2 --delay 200ms --loss 5
     Slow {
         #[command(flatten)]
         one: SandboxServerArgs,
-        /// Added to each round trip
+        /// Latency to add to each round trip
         #[arg(long, default_value = "200ms")]
         delay: Span,
-        /// Percent of packets lost, each way
+        /// Percentage of packets to drop in each direction
         #[arg(long, default_value_t = 0.0)]
         loss: f32,
     },
 }
 
-/// Which sandbox.
+/// The flag that selects a sandbox.
 #[derive(Args, Clone)]
 pub struct SandboxNameArgs {
     /// Name of the sandbox
@@ -330,11 +332,11 @@ pub struct SandboxNameArgs {
     pub sandbox: String,
 }
 
-/// One server of a sandbox.
+/// The arguments that select one server of a sandbox.
 #[derive(Args, Clone)]
 pub struct SandboxServerArgs {
     #[command(flatten)]
     pub which: SandboxNameArgs,
-    /// s1, s2, …
+    /// The server: s1, s2, …
     pub server: String,
 }

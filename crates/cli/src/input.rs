@@ -5,7 +5,7 @@ use std::{fs::File, io, path::Path};
 
 const STDIN: &str = "standard input";
 
-/// The name of a file in messages.
+/// Returns the name to show for a file in messages: its path, or "standard input" for `-`.
 pub fn name(file: impl AsRef<Path>) -> String {
     if is_stdin(file.as_ref()) { STDIN.to_owned() } else { file.as_ref().display().to_string() }
 }
@@ -22,7 +22,7 @@ pub fn read_error(file: &str, error: &io::Error) -> Error {
     }
 }
 
-/// The unchanged bytes of a file, or of standard input for `-`.
+/// Reads the raw bytes of a file, or of standard input for `-`.
 pub fn bytes(file: impl AsRef<Path>) -> Result<Vec<u8>> {
     let (file, name) = (file.as_ref(), name(&file));
     if is_stdin(file) {
@@ -31,15 +31,15 @@ pub fn bytes(file: impl AsRef<Path>) -> Result<Vec<u8>> {
     text::read_bytes(File::open(file).map_err(|error| read_error(&name, &error))?, &name)
 }
 
-/// The decoded text of a file, or of standard input for `-`.
+/// Reads and decodes the text of a file, or of standard input for `-`.
 pub fn text(file: impl AsRef<Path>) -> Result<String> {
     text::decode(&bytes(&file)?, &name(&file))
 }
 
-/// The passphrase in a file, without the final line end.
+/// Reads a passphrase from a file, without its trailing line breaks.
 ///
-/// UTF-8 is passed on as it is, because data may already be encrypted with exactly these bytes. The manager and restic each remove a
-/// byte order mark and trailing spaces themselves.
+/// Valid UTF-8 is not normalised, because data may already be encrypted with exactly these bytes. The manager and restic each
+/// remove a byte order mark and trailing spaces themselves.
 pub fn passphrase(file: &str) -> Result<String> {
     let passphrase = String::from_utf8(bytes(file)?).or_else(|other| text::decode(other.as_bytes(), &name(file)))?;
     if passphrase.contains('\0') {

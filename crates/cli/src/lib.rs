@@ -1,7 +1,7 @@
-//! The command line: talks to people on one side and HTTP on the other. One file per noun or verb.
+//! The command-line interface: parses arguments, calls the HTTP API and prints the results. `command` has one module per command.
 //!
-//! *Invariant:* knows nothing of kernels, stores or plans. What must happen on this machine itself (`up`, `join`, `sandbox`…) is handed
-//! to whoever called [`parse`].
+//! *Invariant:* this crate contains no kernel, store or planner code. Commands that act on the local machine (`up`, `join`,
+//! `sandbox`…) are returned to the caller of [`parse`], which runs them.
 
 mod args;
 mod client;
@@ -29,23 +29,24 @@ use clap::{CommandFactory, FromArgMatches};
 use command::run::{CreateArgs, RunArgs};
 use std::{ffi::OsString, process::ExitCode};
 
-/// What a command line asks for.
+/// The result of parsing a command line.
 pub enum Invocation {
-    /// Something to do on this machine.
+    /// A command that acts on the local machine. The caller runs it.
     Host(HostCommand),
-    /// A request to the cluster.
+    /// A command that is sent to the cluster's API.
     Client(ClientCommand),
 }
 
-/// A request to the cluster, ready to be run.
+/// A parsed command for the cluster's API, which [`run`] executes.
 pub struct ClientCommand {
     command: Box<Command>,
     global: parser::flags::Global,
-    /// The hint to add if it fails, because the line looks like a command of another tool.
+    /// A hint to add if the command fails. Set when the command line looks like one for another tool.
     other_tool_hint: Option<&'static str>,
 }
 
-/// Reads a command line. When there is nothing to run (help, a usage error), what had to be said has been said.
+/// Parses a command line. If there is nothing to run (help was requested, or the usage is wrong), prints the help or error and
+/// returns the exit code as `Err`.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
     let other_tool_hint = parser::usage::other_tools::hint(&parser::flat_commands::typed_command(&args));
@@ -58,7 +59,8 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, Exi
     }
 }
 
-/// Host commands ignore contexts. Somebody who means another cluster must not take this machine down, nor mistake a new cluster for it.
+/// Checks a host command against the selected context. Host commands ignore contexts, so a user working with a remote cluster
+/// could otherwise take this machine down by accident, or mistake a new local cluster for the remote one.
 fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api::Result<Invocation> {
     let remote = client::connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != client::contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
@@ -75,7 +77,7 @@ fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api:
     Ok(Invocation::Host(host))
 }
 
-/// A canonical command line.
+/// Parses a command line that is already in canonical form (see `flat::rewrite`).
 fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let args = docker::normalise_args(args);
     let tried = |mut definition: clap::Command| {
@@ -83,7 +85,7 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
         parser::usage::reject_empty_positionals(&definition, &matches)?;
         Ok(matches)
     };
-    // Help and mistakes are about commands that were not asked for as well.
+    // Try the lazy definition first. Help and usage errors also mention other commands, so they need the full definition.
     let matches = tried(lazy_definition()).or_else(|_: clap::Error| tried(definition()))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     if let Command::Run(RunArgs { subject, .. }) | Command::Create(CreateArgs { subject, .. }) = &mut cli.command {
@@ -92,14 +94,14 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     Ok(cli)
 }
 
-/// A command line of our own making.
+/// Parses a command line that the CLI has generated itself.
 fn parse_generated(words: Vec<String>) -> api::Result<Command> {
     let helps = || api::Error::usage("flags behind the image ask for help: roost run --help");
     let read = parse_canonical(words.into_iter().map(OsString::from).collect()).map(|cli| cli.command);
     read.map_err(|error| parser::usage::to_usage_error(&error).unwrap_or_else(helps))
 }
 
-/// What stands in a command line of `roost run`.
+/// Parses a generated `roost run` command line into its arguments.
 fn parse_run_args(words: Vec<String>) -> api::Result<RunArgs> {
     match parse_generated(words)? {
         Command::Run(args) => Ok(args),
@@ -107,7 +109,7 @@ fn parse_run_args(words: Vec<String>) -> api::Result<RunArgs> {
     }
 }
 
-/// What stands in a command line of `roost create`.
+/// Parses a generated `roost create` command line into its arguments.
 fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
     match parse_generated(words)? {
         Command::Create(args) => Ok(args),
@@ -115,14 +117,14 @@ fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
     }
 }
 
-/// The whole definition, for help, completions and man pages.
+/// Builds the complete clap definition, for help, completions and man pages.
 pub fn definition() -> clap::Command {
     let mut all = lazy_definition();
     all.build();
     parser::help::with_grouped_help(all)
 }
 
-/// One command of the first level, with all that it takes.
+/// Builds the clap definition of one top-level command, including its arguments and the global flags.
 fn subcommand_definition(verb: &str) -> Option<clap::Command> {
     let all = lazy_definition();
     let one = all.find_subcommand(verb)?.clone();
@@ -131,21 +133,21 @@ fn subcommand_definition(verb: &str) -> Option<clap::Command> {
     only.find_subcommand(verb).cloned()
 }
 
-/// The definition as the parser needs it: what a command takes is defined once it is asked for. To define all of them takes longer than
-/// most commands.
+/// Returns the clap definition in which a command's arguments are defined only when that command is used. Defining all of them
+/// takes longer than running most commands.
 fn lazy_definition() -> clap::Command {
     Cli::command()
         .mut_subcommand("run", |run| run.defer(with_docker_hostname_flag::<RunArgs>))
         .mut_subcommand("create", |create| create.defer(with_docker_hostname_flag::<CreateArgs>))
 }
 
-/// In docker -h is the host name, and only --help helps.
+/// Adds the arguments of `A` with Docker's meaning of `-h`: it sets the host name, and only `--help` prints help.
 fn with_docker_hostname_flag<A: clap::Args>(command: clap::Command) -> clap::Command {
     let help = clap::Arg::new("help").long("help").action(clap::ArgAction::Help).help("Print help");
     A::augment_args(command).disable_help_flag(true).arg(help).mut_arg("hostname", |hostname| hostname.short('h'))
 }
 
-/// Runs a request to the cluster and says how it went.
+/// Runs a client command, prints any error, and returns the exit code.
 pub async fn run(command: ClientCommand) -> ExitCode {
     let ClientCommand { command, global, other_tool_hint } = command;
     match dispatch::run(*command, &global).await {
@@ -157,7 +159,7 @@ pub async fn run(command: ClientCommand) -> ExitCode {
     }
 }
 
-/// Says an error as people get to see it, and gives its exit code.
+/// Prints an error for the user and returns its exit code.
 pub fn fail(error: &api::Error) -> ExitCode {
     output::message::error(error);
     ExitCode::from(error.kind.exit_code())

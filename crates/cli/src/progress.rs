@@ -1,4 +1,4 @@
-//! Waiting until a change is true, with progress on standard error.
+//! Waits for a change to take effect, and shows the progress on standard error.
 
 use api::{
     Error, Kind, Name, Result,
@@ -16,25 +16,26 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::{io::IsTerminal as _, time::Duration};
 use wire::client::Client;
 
-/// Where a watched thing stands.
+/// The state of a condition that a command is waiting for.
 pub enum WaitState {
-    /// Not there yet; how many of how many, and a word.
+    /// The condition is not met yet. Holds the values for the progress bar and its status text.
     Pending { done: u32, total: u32, message: String },
-    /// True.
+    /// The condition is met.
     Reached,
-    /// It will not become true.
+    /// The condition can no longer be met.
     Failed(Error),
-    /// Nobody hears how it stands. When that stays so, the error says it.
+    /// The server is not reporting the object's state. If no update arrives within [`UNREACHABLE_GRACE`], the wait fails with
+    /// this error.
     Unreachable(Error),
 }
 
-/// A server that is busy is silent for a moment, too.
+/// How long to wait for an update from an unreachable server before failing. A busy server can also stop reporting briefly.
 const UNREACHABLE_GRACE: Duration = Duration::from_secs(5);
 
-/// What takes less shows no progress: a line that comes and goes at once only flickers.
+/// The delay before a progress line appears, so that it does not flicker for quick operations.
 const DISPLAY_DELAY: Duration = Duration::from_millis(300);
 
-/// A progress line, shown only on a terminal, and only of what takes a while.
+/// A progress bar on standard error. It appears only on a terminal, and only after [`DISPLAY_DELAY`].
 pub struct ProgressLine {
     bar: ProgressBar,
     started: std::time::Instant,
@@ -42,7 +43,6 @@ pub struct ProgressLine {
 }
 
 impl ProgressLine {
-    /// Begins one.
     pub fn new(name: &str) -> Self {
         let line = Self::hidden(name);
         let later = line.bar.clone();
@@ -54,7 +54,7 @@ impl ProgressLine {
         line
     }
 
-    /// One that nobody sees, for those who want no more than what is said above it.
+    /// Creates a progress line that is never drawn. Messages passed to [`Self::note`] are still printed.
     pub fn hidden(name: &str) -> Self {
         let bar = ProgressBar::with_draw_target(Some(1), ProgressDrawTarget::hidden());
         let style = ProgressStyle::with_template("{prefix}   {msg} {bar:30.green/dim} {elapsed}");
@@ -65,19 +65,19 @@ impl ProgressLine {
         Self { bar, started: base::env::instant(), display_task: Scope::new() }
     }
 
-    /// Shows where it stands.
+    /// Updates the bar's position and status text.
     pub fn set(&self, done: u64, total: u64, message: &str) {
         self.bar.set_length(total.max(1));
         self.bar.set_position(done);
         self.bar.set_message(message.to_owned());
     }
 
-    /// Says something above it.
+    /// Prints a message above the progress line.
     pub fn note(&self, line: &str) {
         self.bar.suspend(|| crate::output::message::note(line));
     }
 
-    /// Ends it, and says how long it took.
+    /// Clears the progress line, and returns the time since it was created.
     pub fn finish(&self) -> Duration {
         self.display_task.stop();
         self.bar.finish_and_clear();
@@ -85,10 +85,12 @@ impl ProgressLine {
     }
 }
 
-/// Of waiting that is over sooner nothing is said.
+/// How long an image operation must be waiting before the reason is printed, when standard error is not a terminal.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
-/// The next line of progress. When it is long in coming, people without a terminal are told what is waited for, as others are shown it.
+/// Returns the next progress message of an image operation. `waiting` stores the text of a `Waiting` message between calls.
+///
+/// Without a terminal there is no progress line, so that text is printed if nothing follows it within [`WAIT_NOTICE_DELAY`].
 pub async fn next_image_progress<S>(lines: &mut S, waiting: &mut Option<String>) -> Option<Result<ImageProgress>>
 where
     S: Stream<Item = Result<ImageProgress>> + Unpin,
@@ -109,18 +111,20 @@ where
     next
 }
 
-/// What is waited for.
+/// The object that [`wait_until`] watches, and the timeout.
 #[derive(Clone, Copy)]
 pub struct WaitOptions<'a> {
-    /// For people.
+    /// The object's name, for the progress line and error messages.
     pub name: &'a str,
-    /// Where it is watched.
+    /// The API path that streams the object's state.
     pub path: &'a str,
-    /// No longer than this.
     pub timeout: Duration,
 }
 
-/// Follows something until it is true, will not be, or the time is over. Ctrl-C ends the watching, not the change.
+/// Watches an object until `evaluate` reports success or failure, or the timeout expires. Ctrl-C stops the wait, but does not
+/// cancel the change.
+///
+/// Returns the object's last state (`None` if it was deleted) and the elapsed time.
 pub async fn wait_until<T>(
     client: &Client,
     WaitOptions { name, path, timeout }: WaitOptions<'_>,
@@ -143,7 +147,7 @@ where
         let heard = std::cell::Cell::new(base::env::timer());
         loop {
             match watch_once(client, path, &shown, &heard).await {
-                // The manager is being started again, and goes on where it was.
+                // The manager may be restarting. It resumes the change afterwards, so reconnect.
                 WatchOutcome::Disconnected(_) if heard.get().elapsed() < RECONNECT_TIMEOUT => {
                     tokio::time::sleep(RECONNECT_INTERVAL).await
                 }
@@ -161,20 +165,21 @@ where
     outcome.map(|view| (view, took))
 }
 
-/// So long a manager that does not answer may take to be there again.
+/// How long to keep reconnecting to an unreachable manager.
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause before it is asked again.
+/// The pause between attempts to reconnect to the manager.
 pub const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How a watch came out.
+/// The result of one watch connection.
 enum WatchOutcome<T> {
-    /// It became true, or never will. None: it is gone.
+    /// The wait is over: the condition was met, or it failed. `Ok(None)` means that the object was deleted.
     Finished(Result<Option<T>>),
-    /// The connection broke.
+    /// The connection to the manager was lost.
     Disconnected(Error),
 }
 
-/// Watches until it is over, or until the connection breaks. `heard`: when something came last.
+/// Watches over one connection until the wait is over or the connection is lost. Records the time of each update in
+/// `last_update`.
 async fn watch_once<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
@@ -212,8 +217,8 @@ async fn watch_once<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Waits until names and routes follow what has become true, so that the next command finds it there. A server that is slow to
-/// follow is named; it fails nothing, for the change itself is true.
+/// Waits until the servers have applied the latest change to their DNS names and routes, so that the next command can rely on it.
+/// A slow server only causes a note, because the change itself has succeeded.
 pub async fn wait_for_routes(client: &Client) {
     match client.get::<PropagationStatus>(path::APPLIED).await {
         Ok(PropagationStatus { behind }) if behind.is_empty() => {}
@@ -230,17 +235,18 @@ fn interrupted_error(name: &str) -> Error {
         .hint(format!("see: roost why {name}"))
 }
 
-/// What to say of a change that its server does not hear of now.
+/// Returns the wait state for a container whose server is unreachable. Its error explains that the change applies when the server
+/// is back.
 pub fn server_unreachable(view: &ContainerView) -> WaitState {
     let server = view.server.as_ref().map_or_else(String::new, |server| format!(" {server}"));
     let error = Error::unreachable(format!("server{server} does not answer: {} changes as soon as it does", view.name));
     WaitState::Unreachable(error.hint("see: roost server list"))
 }
 
-/// When waiting takes so long, people without a terminal are told what for.
+/// How long a wait lasts before its status is printed, when standard error is not a terminal.
 const STATUS_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
-/// Says once how it stands, where nobody is shown it.
+/// Prints the status in `last` once, after [`STATUS_NOTICE_DELAY`], if standard error is not a terminal. Never returns.
 pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
     tokio::time::sleep(STATUS_NOTICE_DELAY).await;
     if !std::io::stderr().is_terminal() && !last.borrow().is_empty() {
@@ -249,7 +255,7 @@ pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) ->
     std::future::pending().await
 }
 
-/// It took too long; where it stands is part of why.
+/// Builds the error for a wait that timed out, with the last status as a detail.
 fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
     let error =
         Error::not_placed(format!("{name} is not yet as asked for after {} s; the change itself goes on", timeout.as_secs()));
@@ -257,23 +263,23 @@ fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
     error.hint(format!("see: roost why {name}"))
 }
 
-/// What of a job was asked for.
+/// The change to a job that a command waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum JobChange {
-    /// So many instances, of whatever revision is in force.
+    /// The desired number of instances is ready, at whichever revision is active.
     Count,
-    /// Its newest revision.
+    /// The job's newest revision is rolled out.
     Revision,
 }
 
-/// The revision that runs: the newest, or the one before when its upgrade was taken back.
+/// Returns the job's active revision: the newest, or the previous one if the upgrade is being or has been rolled back.
 pub fn active_revision(view: &JobView) -> u32 {
     let failed = |rollout: &&Rollout| matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
     let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
     rollout.filter(failed).map_or(view.spec.revision, |rollout| rollout.from)
 }
 
-/// Is the job as asked for?
+/// Evaluates whether a job has completed the requested change.
 pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
     let (count, revision) = (view.spec.count, active_revision(view));
     let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
@@ -288,16 +294,16 @@ pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
     let current = |v: &&ContainerView| v.wanted == Some(Wanted::Run) && v.revision == revision;
     let ready = view.instances.iter().filter(current).filter(|v| is_ready(v)).count();
     let ready = u32::try_from(ready).unwrap_or(u32::MAX).saturating_add(view.completed);
-    // After an upgrade the old instances may still be ending: nothing leads to them any more, so nobody has to wait for them.
+    // Do not wait for old instances that are still stopping after an upgrade, because they no longer receive traffic.
     let settled = match state {
         Some(state) => state != RolloutState::Running,
-        // Of what has done its work, the instance may be gone.
+        // The instance of a completed slot may already be removed, so there can be fewer instances than `count`.
         None => view.spec.revision == 1 && view.instances.len() <= count as usize,
     };
     if ready == count && settled {
         return WaitState::Reached;
     }
-    // While an upgrade is under way, or about to begin, the planner judges.
+    // While an upgrade is running or about to start, the planner decides whether it has failed.
     let judged = settled || (state.is_none() && view.spec.revision == 1);
     match fatal_error(view).filter(|_| judged) {
         Some(error) => WaitState::Failed(error),
@@ -311,9 +317,10 @@ pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
     }
 }
 
-/// Why the job will not become what was asked for: an instance without a place, or one that failed.
+/// Returns an error if the job cannot reach its desired state, because an instance cannot be placed or has failed.
 fn fatal_error(view: &JobView) -> Option<Error> {
-    // What comes after something else has its turn, unless that has ended.
+    // An instance that waits for a dependency (`--after`) is not an error, unless the job is stuck, meaning that the dependency
+    // will not become ready by itself.
     let waiting = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck);
     let (paused, waiting): (Vec<_>, Vec<_>) = waiting.partition(|waiting| waiting.paused);
     let (name, count) = (&view.spec.name, view.spec.count);
@@ -326,7 +333,7 @@ fn fatal_error(view: &JobView) -> Option<Error> {
     failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| instance_failed_error(view, first)))
 }
 
-/// An instance has failed and is gone already: the job remembers how.
+/// Builds the error for an instance that failed and was already removed, from the last failure recorded in the job.
 fn instance_failed_error(view: &JobView, slot: &Waiting) -> Error {
     let name = &view.spec.name;
     let mut lines = view.last_failure.iter().flat_map(|failure| failure.lines());
@@ -352,7 +359,7 @@ fn is_ready(view: &ContainerView) -> bool {
     view.phase == Some(Phase::Running) && view.health == Some(Health::Healthy) && !view.is_server_lost()
 }
 
-/// Does the container run?
+/// Evaluates whether a container has started successfully: it is running and healthy, or has exited with code 0.
 pub fn running_state(view: &ContainerView) -> WaitState {
     match view.outcome() {
         _ if view.is_server_lost() => server_unreachable(view),
@@ -362,13 +369,13 @@ pub fn running_state(view: &ContainerView) -> WaitState {
     }
 }
 
-/// Does the container run, whatever its checks say?
+/// Evaluates whether a container is running, regardless of its health check.
 pub fn running_ignoring_health(view: &ContainerView) -> WaitState {
     let runs = view.phase == Some(Phase::Running) && !view.is_server_lost();
     if runs { WaitState::Reached } else { running_state(view) }
 }
 
-/// Has it begun, whatever became of it since?
+/// Evaluates whether a container has started, even if it has exited since.
 pub fn started_state(view: &ContainerView) -> WaitState {
     match view.phase {
         _ if view.is_server_lost() => server_unreachable(view),
@@ -377,10 +384,12 @@ pub fn started_state(view: &ContainerView) -> WaitState {
     }
 }
 
-/// Longest wait for a container that runs to be healthy: who is told of it next should get an answer, if that is a matter of seconds.
+/// The maximum wait for a running container to become healthy. The short wait lets the user's next request to the container
+/// succeed.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits for the health of a container that runs, for a while. That is not what was asked for, so nothing fails by it.
+/// Waits up to [`HEALTH_TIMEOUT`] for a running container to become healthy. If it does not, prints a note instead of failing,
+/// because the user only asked to start it.
 pub async fn wait_for_health(client: &Client, view: Option<&ContainerView>) -> Result<()> {
     let Some(view) = view.filter(|view| view.phase == Some(Phase::Running) && view.health != Some(Health::Healthy)) else {
         return Ok(());
@@ -396,7 +405,7 @@ pub async fn wait_for_health(client: &Client, view: Option<&ContainerView>) -> R
     }
 }
 
-/// Is the container stopped?
+/// Evaluates whether a container has stopped.
 pub fn stopped_state(view: &ContainerView) -> WaitState {
     match view.phase {
         Some(Phase::Exited | Phase::Failed) => WaitState::Reached,

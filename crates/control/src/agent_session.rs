@@ -1,4 +1,4 @@
-//! Server sessions: what each connected agent is told, whole and numbered, whenever it changes.
+//! Agent sessions: streams each connected agent its complete, numbered assignment whenever it changes.
 
 use crate::{Control, propagation::SentRevision, state_cache::CachedState};
 use api::{Name, assignment::Assignment};
@@ -6,11 +6,12 @@ use futures_util::{Stream, stream};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
-/// Changes within this time of the last assignment go out together, so that a burst of reports is not a burst of assignments.
+/// The debounce delay after an assignment, so that a burst of reports does not cause a burst of assignments.
 const DEBOUNCE: Duration = Duration::from_millis(5);
-/// An assignment that its server has not taken after this time, whatever the reason, comes again under a new number.
+/// If a server has not acknowledged an assignment after this time, for any reason, it is sent again with a new generation.
 const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
-/// An assignment that was taken is repeated after this time. TCP keepalive finds a dead connection long before (`wire::tcp`).
+/// The interval at which an acknowledged assignment is repeated. TCP keepalive detects a dead connection long before that
+/// (`wire::tcp`).
 const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
 
 struct Session {
@@ -18,11 +19,11 @@ struct Session {
     server: Name,
     updates: watch::Receiver<CachedState>,
     last: Option<Assignment>,
-    /// When the last one is to be repeated.
+    /// When the last assignment is to be repeated.
     due: Instant,
 }
 
-/// Assignments for one server, from now on, until its record is gone.
+/// Streams a server's assignments until its record is deleted.
 pub fn assignments(control: Control, server: Name) -> impl Stream<Item = Arc<Assignment>> + Send {
     let updates = control.cache.subscribe();
     let session = Session { control, server, updates, last: None, due: base::env::timer() };
@@ -62,16 +63,16 @@ impl Session {
         }
     }
 
-    /// Waits until every server has been heard of, or is not going to be: until then names and routes would lack instances that serve,
-    /// and an agent told so would cut connections that work.
+    /// Waits until every server has reported or is not expected to. Until then, names and routes would lack ready instances, and
+    /// an agent that applied them would cut working connections.
     async fn wait_for_reports(&mut self) {
-        // An agent that started slowly still counts as away, but its report is about to come.
+        // An agent that started slowly still counts as away, but its report is about to arrive.
         let reported = |cached: &CachedState| cached.state.reports.contains_key(&self.server);
         let informed = self.updates.wait_for(|cached| reported(cached) && plan::has_all_reports(&cached.state));
         let _ = tokio::time::timeout(plan::planner::liveness::START_GRACE.duration(), informed).await;
     }
 
-    /// The same once more, as long as its server says that it has it.
+    /// Repeats an unchanged assignment. It keeps its generation if the server has acknowledged it, and gets a new one otherwise.
     fn repeat(&mut self, same: Assignment, cached: &CachedState) -> Assignment {
         let has = cached.state.reports.get(&self.server).map_or(0, |report| report.generation);
         if has < same.generation {
@@ -120,7 +121,7 @@ mod tests {
         let busy = control.clone();
         control.scope.job(async move {
             loop {
-                // News of the other server, which change nothing here.
+                // An unrelated change, which does not affect this server's assignment.
                 busy.cache.update(|cached| cached.state.revision += 1);
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }

@@ -1,4 +1,4 @@
-//! Calls the servers that are silent, and says where this manager is: they may look for it where it was.
+//! Sends this manager's address to silent servers, which may still be trying to reach it at an old address.
 
 use crate::{Control, http::advertised_address};
 use api::{cluster::server::Liveness, path};
@@ -7,12 +7,12 @@ use http::Method;
 use serde::de::IgnoredAny;
 use std::time::Duration;
 
-/// Servers are called this often. They live by what they were last told for much longer.
+/// The interval between announcements. Servers keep running on their last assignment for much longer than this.
 const PERIOD: Duration = Duration::from_secs(3);
-/// One that is there answers within this time.
+/// The timeout for one announcement. A server that is up responds within this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For ever.
+/// Starts the task that announces the manager's address until shutdown.
 pub fn start(control: &Control) {
     let calling = control.clone();
     control.scope.component("call", async move {

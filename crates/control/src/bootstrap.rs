@@ -1,4 +1,4 @@
-//! Founding a cluster: the first commit of a store.
+//! Bootstraps a new cluster by writing the first commit to its store.
 
 use crate::store_codec::{encode, store_error};
 use api::{

@@ -1,9 +1,9 @@
-//! Keeps the world in step with the store.
+//! Keeps the state cache in sync with the store.
 
 use crate::{Control, ControlError, clock, state_cache::CachedState};
 use store::{Event, Watch};
 
-/// Reads everything, then follows.
+/// Loads the whole store into the state cache, then starts a task that applies later changes.
 pub async fn start(control: &Control) -> Result<(), ControlError> {
     let mut watch = control.store.watch("", 0).await?;
     apply_next_event(control, &mut watch).await?;
@@ -27,7 +27,8 @@ async fn apply_next_event(control: &Control, watch: &mut Watch) -> Result<(), Co
     Ok(())
 }
 
-/// What service discovery and deliveries to webhooks write is no part of the world, and wakes nobody: it may be thousands of times a second.
+/// Whether a key is left out of the state cache. Service discovery, webhook deliveries and lease renewals may write thousands of
+/// times a second, and must not wake the reconcilers.
 fn is_uncached(key: &str) -> bool {
     key.starts_with(api::cluster::store_key::DISCOVERY)
         || key.starts_with(api::cluster::store_key::WEBHOOKS)
@@ -40,7 +41,7 @@ fn touches_only_uncached(event: &Event) -> bool {
     keys.all(|key| is_uncached(key))
 }
 
-/// One event of the store into the world. A start-over keeps the soft state, which the store does not hold.
+/// Applies one store event to the cached state. A full reload preserves the soft state, which the store does not hold.
 fn apply_event(cached: &mut CachedState, event: Event) -> Result<(), ControlError> {
     match event {
         Event::StartOver { revision, entries } => {

@@ -1,18 +1,20 @@
-//! The cluster's time. What people ask for and what is planned are compared by it (is this instance older than the wish for another? has
-//! this pause passed?), so it goes on steadily and never back, whatever is done to the machine's clock, and in the next manager too.
+//! The cluster's clock. The planner uses it to compare requests with plans, for example to tell whether an instance is older than
+//! its spec or whether a delay has passed. It therefore runs steadily and never goes back, even if the machine's clock is changed
+//! or another manager takes over.
 
 use api::{ClusterState, Timestamp};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How much the cluster's time is ahead of this process's clock: not at all, unless that was put back since something was stored.
+/// The offset of the cluster's clock from this process's clock, in milliseconds. Zero unless the machine's clock was set back
+/// after a timestamp was stored.
 static OFFSET_MILLIS: AtomicU64 = AtomicU64::new(0);
 
-/// The time by which the cluster is planned.
+/// Returns the current time on the cluster's clock.
 pub fn now() -> Timestamp {
     Timestamp(base::env::steady_millis().saturating_add(OFFSET_MILLIS.load(Ordering::Relaxed)))
 }
 
-/// Goes on behind everything that is stored.
+/// Advances the clock, if necessary, so that it is not earlier than any stored timestamp.
 pub fn advance_past_stored(state: &ClusterState) {
     let behind = latest_timestamp(state).0.saturating_sub(base::env::steady_millis());
     OFFSET_MILLIS.fetch_max(behind, Ordering::Relaxed);

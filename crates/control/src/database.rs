@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 use wire::certificates::{database_ca, site};
 
-/// The longest time for a trial start of the engine.
+/// The timeout for a trial start of the engine.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
-/// The exit code by which the script refuses settings (`EX_CONFIG` of sysexits.h).
+/// The exit code with which the check script rejects settings (`EX_CONFIG` of sysexits.h).
 const EXIT_BAD_CONFIG: i32 = 78;
 /// An issued certificate is renewed this long before it expires.
 const RENEW_BEFORE: Span = Span::seconds(120 * 86_400);
 
-/// The database of a record.
+/// Returns the record's database spec, or `None` for another kind of resource.
 pub fn db_spec(record: &Record) -> Option<&Db> {
     if let Spec::Db(db) = &record.spec { Some(db) } else { None }
 }
@@ -31,7 +31,7 @@ fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
 pub struct Restart(bool);
 
 impl Restart {
-    /// The record with that restart.
+    /// Returns the record with its restart counter incremented, if a restart is needed.
     pub fn applied_to(self, mut record: Record) -> Record {
         if let Spec::Db(db) = &mut record.spec {
             db.history.restarts += u32::from(self.0);
@@ -40,7 +40,7 @@ impl Restart {
     }
 }
 
-/// Whether a change is one that the engine may refuse. An upgrade and a promotion check the settings themselves.
+/// Whether the engine may reject a change. An upgrade and a promotion check the settings themselves.
 fn needs_check(before: &Db, next: &Db) -> bool {
     let has_less_memory = next.limits.memory.is_some_and(|new| before.limits.memory.is_none_or(|old| new.0 < old.0));
     let has_other_tls = (before.tls.mode, &before.tls.custom) != (next.tls.mode, &next.tls.custom);
@@ -48,7 +48,8 @@ fn needs_check(before: &Db, next: &Db) -> bool {
     is_same_engine && (has_less_memory || has_other_tls || before.settings != next.settings)
 }
 
-/// Has the engine of a running instance start with the record's settings on scratch data. Other containers do so when they start.
+/// Checks changed settings by starting the engine on scratch data inside a running instance. Containers that are not running
+/// check their settings when they start.
 pub async fn check(
     control: &Control,
     kind: Kind,
@@ -77,7 +78,7 @@ pub async fn check(
     Ok(Restart(is_stuck || output.starts_with(b"restart")))
 }
 
-/// When the manager renews the issued certificate, if the engine serves one.
+/// Returns when the manager will renew the issued certificate, or `None` if the engine does not use one.
 pub fn renewal_time(tls: &DbTls) -> Option<Timestamp> {
     let expires = site::expiry(&tls.issued.as_ref().filter(|_| tls.uses_authority())?.certificate)?;
     Some(Timestamp(expires.0.saturating_sub(RENEW_BEFORE.0)))
@@ -87,7 +88,7 @@ fn domain(state: &ClusterState) -> &str {
     state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
 }
 
-/// Validates the user's certificate, and fills in the instance's authority and a current certificate from it.
+/// Validates the user's certificate. Fills in the database's own CA and a current certificate issued by it.
 pub fn with_certificate(control: &Control, state: &ClusterState, mut record: Record) -> Result<Record> {
     let Spec::Db(Db { tls, .. }) = &mut record.spec else { return Ok(record) };
     let before = stored_db(state, &record.name).map(|db| db.tls.clone()).unwrap_or_default();
@@ -125,7 +126,7 @@ fn validate_custom(control: &Control, custom: &Tls) -> Result<()> {
     site::check_pair(&custom.certificate, &decrypt_secret(&custom.key, &control.secrets)?)
 }
 
-/// The certificates that databases serve.
+/// Lists the TLS certificates that databases present to their clients.
 pub fn certificates(state: &ClusterState) -> impl Iterator<Item = CertificateView> {
     state.records.of_kind(Kind::Db).filter_map(move |record| {
         let tls = &db_spec(record)?.tls;

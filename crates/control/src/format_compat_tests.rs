@@ -17,7 +17,7 @@ fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> serde_json::Re
     serde_json::to_value(serde_json::from_slice::<T>(&serde_json::to_vec(stored)?)?)
 }
 
-/// Every kind of record of format 1, by the start of its key.
+/// Every kind of record in format 1, by key prefix.
 const RECORDS: &[(&str, RoundTrip)] = &[
     (store_key::CLUSTER, round_trip::<api::spec::ClusterSpec>),
     (store_key::FORMAT, round_trip::<u32>),
@@ -53,7 +53,7 @@ const RECORDS: &[(&str, RoundTrip)] = &[
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
-/// The paths of the stored values that are missing or different in `written`. Added fields are allowed.
+/// Returns the paths of the stored values that are missing or different in `written`. Added fields are allowed.
 fn lost_fields(stored: &Value, written: Option<&Value>, path: &str) -> Vec<String> {
     match (stored, written) {
         (Value::Object(fields), Some(Value::Object(kept))) => {

@@ -1,4 +1,5 @@
-//! Ports that programs of the servers have: asked of the agents before something is published, for a report may be older than a program.
+//! Fetches the host ports that are in use from the agents before a port is published, because a program may have started since
+//! the last report.
 
 use crate::Control;
 use api::{
@@ -11,10 +12,10 @@ use api::{
 use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 
-/// A server that does not answer by then is judged by its last report.
+/// The timeout for one agent. If it expires, that server's last report is used.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Makes the world know which ports are in use, if any is to be published: on one server, or on all.
+/// Updates the ports in use in the state cache, for the server `only` or for all servers. Does nothing if `wanted` is empty.
 pub async fn refresh(control: &Control, wanted: &[PublishedPort], only: Option<&Name>) {
     if wanted.is_empty() {
         return;

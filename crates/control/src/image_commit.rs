@@ -1,4 +1,4 @@
-//! Images of containers as they stand: asking the server that has one, and what the images are called.
+//! Commits containers to images: sends the request to the container's server and names the resulting image.
 
 use crate::{Control, agents::with_server_name, proxy, view};
 use api::{
@@ -16,26 +16,25 @@ use axum::http::Method;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Hexadecimal digits of a digest in a name: as many as lists of images show.
+/// The number of hex digits of a digest that go into an image's name. Image lists show the same number.
 const DIGITS: usize = 12;
 
-/// Where progress goes; nobody has to listen.
+/// The channel for progress updates. Sending is harmless if the receiver is gone.
 pub type Progress = mpsc::Sender<ImageProgress>;
 
-/// A container that is to be read.
+/// A container that is to be committed.
 #[derive(Clone, Debug)]
 pub struct Subject {
-    /// `c1`, or `web/3`.
+    /// The container's display name, such as `c1` or `web/3`.
     pub name: String,
-    /// Where it is.
+    /// The server that the container is on.
     pub server: Name,
-    /// Which instance.
     pub id: InstanceId,
-    /// What it runs: a pod of one.
+    /// The pod's template, which has exactly one container.
     pub template: Arc<PodTemplate>,
 }
 
-/// What is meant, if its server is there.
+/// Resolves a target to a container that can be committed. Fails if its server is lost or its pod has several containers.
 pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject> {
     let (owner, placement) = proxy::resolve(state, target)?;
     if state.liveness(&placement.server) == Liveness::Lost {
@@ -51,7 +50,7 @@ pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject>
     Ok(Subject { name, server: placement.server.clone(), id: placement.id, template: Arc::clone(template) })
 }
 
-/// Has its server make an image of it. The record has no name yet.
+/// Asks the container's server to create an image from it. The returned record has no name yet.
 pub async fn commit(control: &Control, subject: &Subject, order: &CommitOrder, progress: &Progress) -> Result<ImageRecord> {
     let state = control.cache.current().state;
     let agent = proxy::agent(control, &state, &subject.server)?;
@@ -63,14 +62,14 @@ pub async fn commit(control: &Control, subject: &Subject, order: &CommitOrder, p
         match line.map_err(|error| with_server_name(&subject.server, error))? {
             ImageProgress::Done { image } => return Ok(*image),
             ImageProgress::Failed { error } => return Err(error),
-            // Somebody who reads too slowly misses some, never the end.
+            // A slow reader misses some progress lines, but never the final result.
             line => drop(progress.try_send(line)),
         }
     }
     Err(Error::new(Kind::Unreachable, format!("server {} went away while {} was read", subject.server, subject.name)))
 }
 
-/// What is asked of the server: an image that says what it was made of, and which snapshot it is.
+/// Builds the commit request for the agent. Its labels record the source container and, for a snapshot, the snapshot's name.
 pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> CommitOrder {
     let mut labels = [(COMMIT_LABEL.to_owned(), subject.name.clone())].into_iter().collect::<std::collections::BTreeMap<_, _>>();
     labels.extend(snapshot.map(|name| (SNAPSHOT_LABEL.to_owned(), name.to_owned())));
@@ -78,18 +77,18 @@ pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> C
     CommitOrder { container: None, pause, change: ConfigChange { execution: None, labels, history: vec![line] } }
 }
 
-/// What an image made for a clone or a job is called: the same files, the same name.
+/// Returns the name of an image that is committed for a clone or a job. Identical content gives the same name.
 pub fn commit_image_name(subject: &str, digest: &str) -> String {
     let hex: String = digest.trim_start_matches("sha256:").chars().take(DIGITS).collect();
     format!("{COMMIT_IMAGE_PREFIX}{}:{hex}", subject.replace('/', "-"))
 }
 
-/// What a snapshot's image is called.
+/// Returns the name of a snapshot's image.
 pub fn snapshot_name(container: &Name, snapshot: &str) -> String {
     format!("{SNAPSHOT_IMAGE_PREFIX}{container}:{snapshot}")
 }
 
-/// Makes an image of a container under a name of ours.
+/// Commits a container to an image with a generated name.
 pub async fn commit_with_generated_name(
     control: &Control,
     subject: &Subject,
@@ -100,7 +99,7 @@ pub async fn commit_with_generated_name(
     Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
 }
 
-/// The template with another image.
+/// Returns a copy of the template in which the first container uses `image`.
 pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplate> {
     let mut fresh = template.clone();
     if let Some(first) = fresh.containers.first_mut() {
@@ -109,7 +108,7 @@ pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplat
     Arc::new(fresh)
 }
 
-/// The container a template was made of by a commit of ours.
+/// Returns the container that a template's image was committed from, if the image has a generated commit name.
 pub fn base_of(state: &ClusterState, template: &PodTemplate) -> Option<Target> {
     let image = &template.containers.first()?.image;
     let record = state.images.get(&image.name).filter(|record| record.name.starts_with(COMMIT_IMAGE_PREFIX))?;

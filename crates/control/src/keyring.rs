@@ -1,6 +1,7 @@
-//! Encrypted values in the store: where they are, and how they move to the current key.
+//! Finds the encrypted values in the store and re-encrypts them with the current key.
 //!
-//! *Invariant:* once the store names a new key, nothing is written under an older one ([`fence`]). So one pass over the store finishes a rotation.
+//! *Invariant:* once the store names a new key, nothing is written under an older one ([`fence`]). One pass over the store
+//! therefore completes a rotation.
 
 use crate::{
     Control, clock,
@@ -19,10 +20,11 @@ use std::{cell::Cell, sync::Arc};
 use store::{Commit, Entry, Write};
 use wire::encryption::{Keys, SealKey};
 
-/// Every prefix of the store that holds encrypted values.
+/// The key prefixes in the store that hold encrypted values.
 const PREFIXES: [&str; 3] = [store_key::RESOURCES, store_key::ISSUED, store_key::ACME_ACCOUNTS];
 
-/// Gives a cluster that has no key ring its first one. A key that the store names is never replaced here: it may be recoverable.
+/// Creates the first key ring of a cluster that has none. A key that the store names is never replaced here, because it may be
+/// recoverable.
 pub async fn ensure_initialised(control: &Control) -> Result<()> {
     if !control.cache.current().state.keyring.keys.is_empty() {
         return Ok(());
@@ -36,7 +38,7 @@ pub async fn ensure_initialised(control: &Control) -> Result<()> {
     Ok(())
 }
 
-/// Works with the keys on a thread that may block.
+/// Runs `work` with the keys on a thread that may block.
 pub async fn with_keys<T: Send + 'static>(
     control: &Control,
     work: impl FnOnce(&Keys) -> Result<T> + Send + 'static,
@@ -48,18 +50,18 @@ pub async fn with_keys<T: Send + 'static>(
 /// Whether the manager lacks a key that the store names.
 pub fn is_locked(control: &Control) -> bool {
     let lacks = || !control.secrets.has(&control.cache.current().state.keyring.keys);
-    // A rotation may delete its old key between the look at the world and that at the keys.
+    // Check twice, because a rotation may delete its old key between reading the cached state and reading the keys.
     lacks() && lacks()
 }
 
-/// The key for new values.
+/// Returns the key that encrypts new values. Fails if the manager is locked.
 pub fn current_key(control: &Control) -> Result<SealKey> {
     let locked =
         || Error::conflict("the manager lacks the key that secrets are encrypted with").hint("see: roost secret key recover");
     control.secrets.newest().filter(|_| !is_locked(control)).ok_or_else(locked)
 }
 
-/// A spec with its new secrets encrypted. One without any needs no key.
+/// Encrypts the new secrets in a spec. A spec without new secrets needs no key.
 pub fn encrypt_secrets(control: &Control, spec: Spec) -> Result<Spec> {
     let refused = Cell::new(None);
     let spec = spec.sealed(&|value| {
@@ -68,18 +70,18 @@ pub fn encrypt_secrets(control: &Control, spec: Spec) -> Result<Spec> {
     refused.into_inner().map_or(Ok(spec), Err)
 }
 
-/// What moving one stored value to a key comes to.
+/// The result of re-encrypting one stored value.
 #[derive(Default)]
 pub struct Reencrypted {
-    /// It has encrypted parts.
+    /// Whether the value has encrypted parts.
     pub is_sealed: bool,
-    /// The new value, if a part was under another key.
+    /// The new value, if any part was encrypted with another key.
     pub value: Option<Bytes>,
-    /// Parts that no key opens. They stay as they are.
+    /// The parts that no available key decrypts. They are left unchanged.
     pub unreadable: Vec<Arc<str>>,
 }
 
-/// Moves stored values to the key `to`.
+/// Re-encrypts stored values with the key whose id is `to`.
 struct Reencryptor<'a> {
     keys: &'a Keys,
     to: &'a str,
@@ -117,7 +119,8 @@ impl Reencryptor<'_> {
     }
 }
 
-/// Every stored entry with encrypted parts, and what it is under the ring's current key.
+/// Returns every stored entry that has encrypted parts, with the result of re-encrypting it with the ring's current key. Writes
+/// nothing.
 pub async fn scan_encrypted(control: &Control, ring: &Keyring) -> Result<Vec<(Entry, Reencrypted)>> {
     let (mut entries, to) = (Vec::new(), ring.keys.last().cloned().unwrap_or_default());
     for prefix in PREFIXES {
@@ -133,7 +136,7 @@ pub async fn scan_encrypted(control: &Control, ring: &Keyring) -> Result<Vec<(En
     Ok(with_keys(control, survey).await?.into_iter().filter(|(_, moved)| moved.is_sealed).collect())
 }
 
-/// Moves what a commit writes to the current key, and makes the commit fail if that key is not current any more.
+/// Re-encrypts a commit's writes with the current key, and adds a guard that fails the commit if that key is no longer current.
 pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit) -> Result<()> {
     let Some(to) = cached.state.keyring.keys.last() else { return Ok(()) };
     let (mover, mut is_sealed) = (Reencryptor { keys: &control.secrets, to }, false);
@@ -150,7 +153,8 @@ pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit)
     Ok(())
 }
 
-/// A record may keep unreadable parts, so that they can be replaced one by one. It may not get new ones.
+/// Checks that all unreadable parts are already stored under this key. A record may keep such parts, so that they can be replaced
+/// one by one, but must not gain new ones.
 async fn check_already_stored(control: &Control, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
     if unreadable.is_empty() {
         return Ok(());

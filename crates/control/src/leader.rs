@@ -1,4 +1,5 @@
-//! Leadership: a key whose guard rides on every commit of the leader. A deposed leader's commits are refused by the store itself.
+//! Leadership. Every commit of the leader is guarded by the leader key, so the store itself rejects the commits of a deposed
+//! leader.
 
 use crate::{ControlError, state_cache::decode};
 use api::{Name, cluster::store_key};
@@ -9,24 +10,26 @@ use std::sync::{
 };
 use store::{Commit, Guard, Revision, Store, StoreError, Write};
 
-/// Who leads, and the how manieth leader that is.
+/// The current leader and its epoch, as stored under the leader key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     server: Name,
     epoch: u64,
 }
 
-/// Proof of leadership, and the source of generations: they grow over all leaders.
+/// Proof of leadership, and the source of assignment generations, which keep increasing across leaders.
 #[derive(Clone)]
 pub struct Leader {
     revision: Revision,
     next: Arc<AtomicU64>,
 }
 
-/// Generations one leader may give out before the next leader's begin. A leader would need years of a million a second.
+/// The size of each leader's range of generations. The next leader's range follows it, and is far beyond what one leader uses in
+/// practice.
 const GENERATIONS_PER_EPOCH: u64 = 1 << 40;
 
-/// Becomes the leader. A record that cannot be read is an error: generations that begin anew would be refused by every agent.
+/// Makes this server the leader. An unreadable leader record is an error, because every agent would reject generations that
+/// restart from zero.
 pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlError> {
     loop {
         let current = store.get(store_key::LEADER).await?;
@@ -49,27 +52,28 @@ pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlEr
     }
 }
 
-/// Leaders that a restored store skips, beside one for each hour of its age.
+/// How many epochs a restored store skips, in addition to one for each hour of the backup's age.
 const SKIPPED_EPOCHS: u64 = 10_000;
 
-/// The leader's record for a restored store. Agents refuse generations below those of the leaders that came after the backup.
+/// Returns the leader record for a restored store, with its epoch advanced. Agents reject generations below those of the leaders
+/// that came after the backup.
 pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
     let record: Record = decode(store_key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
     crate::store_codec::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
 }
 
 impl Leader {
-    /// The guard that makes a commit the leader's.
+    /// Returns the guard that lets a commit succeed only while this manager is the leader.
     pub fn guard(&self) -> Guard {
         Guard::Unchanged { key: store_key::LEADER.to_owned(), revision: self.revision }
     }
 
-    /// Number of this leader. Each one that takes over has a greater number.
+    /// Returns this leader's epoch. Each new leader has a greater one.
     pub fn epoch(&self) -> u64 {
         self.next.load(Ordering::Relaxed) / GENERATIONS_PER_EPOCH
     }
 
-    /// A generation greater than every one before.
+    /// Returns a new generation that is greater than all earlier ones.
     pub fn generation(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed) + 1
     }

@@ -1,7 +1,8 @@
-//! The control plane: HTTP API, admission, reconcilers (one file each), server sessions.
+//! The control plane: HTTP API, admission, reconcilers (one file each) and agent sessions.
 //!
-//! *Invariant:* decides nothing itself. It keeps a [`api::Snapshot`] in step with the store, hands it to `plan`, and commits what comes
-//! back under the guard of the leader's key. Reports and liveness are soft state: lost with the process, sent anew by agents.
+//! *Invariant:* this crate makes no planning decisions. It keeps a [`api::Snapshot`] in sync with the store, passes it to `plan`,
+//! and commits the result in a transaction guarded by the leader key. Reports and liveness are soft state: they are lost with the
+//! process, and agents send them again.
 
 mod access;
 pub mod admit;
@@ -50,27 +51,27 @@ pub use backup::recover;
 pub use state_cache::DecodeError;
 pub use tokens::{Grant, grant};
 
-/// What the control plane needs to know.
+/// The configuration of the control plane.
 pub struct Options {
-    /// Server this runs on.
+    /// The server that the control plane runs on.
     pub server: api::Name,
-    /// Identity of that server: the API's certificate, and what agents are called with.
+    /// The server's TLS identity, used both as the API's certificate and as the client certificate for calls to agents.
     pub identity: Identity,
     /// Signs the certificates of servers that join.
     pub authority: Authority,
-    /// Where mTLS requests and heartbeats arrive.
+    /// The listen address for mTLS requests and heartbeats.
     pub listen: SocketAddr,
-    /// Where root's requests arrive.
+    /// The path of the Unix socket for local requests from root.
     pub socket: PathBuf,
     /// Encrypts secrets.
     pub secrets: Keys,
-    /// The file that remembers what happened.
+    /// The path of the event log.
     pub events: PathBuf,
-    /// The file of the store, whose size is a metric.
+    /// The path of the store's file, whose size is exported as a metric.
     pub store_file: PathBuf,
 }
 
-/// Everything parts of the control plane share. Cheap to clone.
+/// The state shared by all parts of the control plane. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Control {
     pub store: Arc<dyn Store>,
@@ -79,7 +80,7 @@ pub(crate) struct Control {
     pub agents: Arc<agents::Agents>,
     pub heartbeats: Arc<liveness::Heartbeats>,
     pub token_usage: Arc<tokens::usage::TokenUsage>,
-    /// Held from the decision on a change until the world shows it.
+    /// Held from the decision on a change until the state cache shows the change.
     pub admission_lock: Arc<tokio::sync::Mutex<()>>,
     pub sent_revisions: Arc<propagation::SentRevisions>,
     pub installs: Arc<http::apps::install::Installs>,
@@ -96,7 +97,8 @@ pub(crate) struct Control {
     pub backups: Arc<backup::Operations>,
     pub webhooks: Arc<webhooks::DeliveryTracker>,
     pub discovery: discovery::Discovery,
-    /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
+    /// Protects new image content from pruning. Held for reading while content exists that no record refers to yet, and for
+    /// writing while unreferenced content is removed.
     pub prune_lock: Arc<RwLock<()>>,
     pub scope: Scope,
 }
@@ -107,13 +109,13 @@ pub enum ControlError {
     /// The store failed.
     #[error("the cluster's store failed")]
     Store(#[from] store::StoreError),
-    /// What is stored cannot be read.
+    /// A stored value cannot be decoded.
     #[error("the cluster's store cannot be read")]
     Decode(#[from] DecodeError),
-    /// Written by a newer version.
+    /// The store has a format that a newer version wrote.
     #[error("the cluster's store has format {0}, and this version knows up to {known}: use the version that wrote it", known = api::FORMAT_VERSION)]
     Newer(u32),
-    /// Serving failed.
+    /// The API server could not be started.
     #[error("the control plane cannot serve")]
     Serve(#[source] api::Error),
 }
@@ -169,7 +171,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     Ok(())
 }
 
-/// Refuses a store whose format is newer than ours before anything is written to it.
+/// Rejects a store whose format is newer than this version supports, before anything is written to it.
 async fn check_store_format(store: &dyn Store) -> Result<(), ControlError> {
     let Some(entry) = store.get(api::cluster::store_key::FORMAT).await? else { return Ok(()) };
     let format: u32 = state_cache::decode(api::cluster::store_key::FORMAT, &entry.value)?;

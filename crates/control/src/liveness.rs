@@ -1,4 +1,4 @@
-//! Who is there: heartbeats in, liveness out. The rule itself is [`plan::liveness::decide`].
+//! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::liveness::decide`].
 
 use crate::{Control, ControlError};
 use api::{
@@ -14,21 +14,21 @@ use base::{supervise::Signal, sync::IgnorePoison as _};
 use std::{collections::HashMap, io::ErrorKind, net::SocketAddr, sync::Mutex, time::Duration};
 use wire::heartbeat::{Key, Listener};
 
-/// How often the rule is applied to a server that is silent or new: a small part of the silence that makes a server lost.
+/// How often the liveness of a silent or new server is evaluated: a small fraction of the silence after which a server is lost.
 const PERIOD: Duration = Duration::from_millis(50);
-/// Longest pause while nobody is silent: a server that is taken into the cluster waits no longer to be looked at.
+/// The longest time between two evaluations while no server is silent. This bounds how long a new server waits for its first one.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
-/// How long a probe waits for any sign of the machine.
+/// How long a probe waits for any response from the machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Signs of life by server.
+/// The latest heartbeats, reports and probe results of each server.
 #[derive(Default)]
 pub struct Heartbeats {
     contacts: Mutex<HashMap<Name, LastContact>>,
     keys: Mutex<HashMap<Name, Key>>,
-    /// A session has another key.
+    /// Signalled when a session has a new heartbeat key.
     key_changed: Signal,
-    /// Somebody gives a sign after a silence.
+    /// Signalled when a server is heard from after a silence.
     server_returned: Signal,
 }
 
@@ -47,7 +47,7 @@ impl Heartbeats {
         change(signs.entry(server.clone()).or_default())
     }
 
-    /// A sign of life that came another way: a session or report over mTLS.
+    /// Records contact with a server: a heartbeat, or a session or report over mTLS.
     pub fn record_contact(&self, server: &Name) {
         self.update_contact(server, |_| {});
     }
@@ -63,18 +63,18 @@ impl Heartbeats {
         }
     }
 
-    /// A report: a sign of life as well.
+    /// Records the arrival of a report, which also counts as a heartbeat.
     pub fn record_report(&self, server: &Name) {
         self.update_contact(server, |signs| signs.report = Some(now()));
     }
 
-    /// For how long a server has given no sign of life, and no report; nothing before the first.
+    /// Returns the time since a server's last contact and since its last report. Each is `None` before the first.
     pub fn silence(&self, server: &Name) -> (Option<Span>, Option<Span>) {
         let (now, signs) = (now(), self.with_contact(server, |signs| *signs));
         (signs.beat.map(|beat| now.since(beat)), signs.report.map(|report| now.since(report)))
     }
 
-    /// The key of a server's new session, for the listener to pick up.
+    /// Queues the heartbeat key of a server's new session for the listener.
     pub fn set_key(&self, server: &Name, key: Key) {
         self.keys.lock().ignore_poison().insert(server.clone(), key);
         self.key_changed.wake();
@@ -85,12 +85,12 @@ impl Heartbeats {
     }
 }
 
-/// By a clock that nobody sets: else a server would be lost because the time was put right.
+/// Returns the time on a monotonic clock. Otherwise a correction of the system time could make a server appear lost.
 fn now() -> Timestamp {
     Timestamp(base::env::steady_millis())
 }
 
-/// Listens for heartbeats and applies the rule.
+/// Starts the tasks that receive heartbeats and update the liveness of servers.
 pub fn start(control: &Control, listener: Listener) {
     let listening = control.clone();
     control.scope.component("heartbeats", async move {
@@ -118,7 +118,7 @@ pub fn start(control: &Control, listener: Listener) {
     });
 }
 
-/// Until somebody may have been silent for long enough that it matters. Who is back says so.
+/// Returns the time until a server may have been silent long enough to need a probe. A server that returns wakes the task itself.
 fn next_check_delay(control: &Control) -> Duration {
     let (state, now) = (control.cache.current().state, now());
     let due = state.servers.keys().map(|name| match state.liveness(name) {
@@ -143,7 +143,7 @@ fn update_liveness(control: &Control, started: Timestamp) {
             started,
             last_beat: signs.beat,
             last_probe: signs.probe,
-            // The manager's own machine is there, even when it is too busy to answer a probe in time.
+            // The manager's own machine is up, even when it is too busy to answer a probe in time.
             last_answer: if *name == control.server { Some(now) } else { signs.answer },
             current,
         };
@@ -169,7 +169,8 @@ fn record_event(control: &Control, server: &Name, liveness: Liveness, silence: O
     control.events.record(ObjectKind::Server, server.as_str(), message);
 }
 
-/// Asks the machine for any answer on the agent's port. A refusal is an answer: the kernel is there, the agent is not.
+/// Probes a machine by connecting to the agent's port. A refused connection counts as a response: the kernel is up, but the agent
+/// is not.
 fn probe(control: &Control, server: &ServerSpec) {
     let (control_task, name) = (control.clone(), server.name.clone());
     let address = server.probe_address().map(|ip| SocketAddr::new(ip, path::AGENT_PORT));
@@ -193,7 +194,8 @@ fn probe(control: &Control, server: &ServerSpec) {
     });
 }
 
-/// Waits until nothing is unknown, so that a request that came right after a start is not judged blindly.
+/// Waits up to six seconds until the liveness of every server is known, so that a request just after a start is not decided
+/// without it.
 pub async fn wait_until_known(control: &Control) -> Result<(), ControlError> {
     let mut listen = control.cache.subscribe();
     let known = listen.wait_for(|cached| {

@@ -1,4 +1,4 @@
-//! What the manager asks of managed services as they run: their state, and whether a change would work.
+//! Queries running managed services for their state, and checks whether they would accept a change.
 
 use crate::{Control, admit, host_ports, proxy, view};
 use api::{
@@ -23,19 +23,19 @@ use tarball::pack::{Options, Packer};
 use tokio::time::timeout;
 use wire::framing::exec::CommandExit;
 
-/// Longest wait for a container's state.
+/// The timeout for a container's status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for a check of a configuration, and for probes.
+/// The timeout for a configuration check, and for probes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
-/// The exit code by which a script refuses a configuration (`EX_CONFIG` of sysexits.h).
+/// The exit code with which a script rejects a configuration (`EX_CONFIG` of sysexits.h).
 const EXIT_BAD_CONFIG: i32 = 78;
 
-/// The placement of a managed service's container.
+/// Returns the placement of a managed service's container.
 pub fn placement<'a>(state: &'a ClusterState, name: &Name) -> Result<&'a Placement> {
     Ok(proxy::resolve(state, &Target { server: None, name: name.clone(), slot: None })?.1)
 }
 
-/// Runs a verb of a container's script, and gives its output.
+/// Runs a subcommand of a managed container's control script, and returns its exit status and output.
 pub async fn run(control: &Control, container: &Name, verb: &str, input: &[u8]) -> Result<(CommandExit, Vec<u8>)> {
     let state = control.cache.current().state;
     let at = placement(&state, container)?;
@@ -57,7 +57,7 @@ async fn run_probes(control: &Control, server: &Name, attempts: Vec<Connectivity
         .await
 }
 
-/// The chain of a record, probed now.
+/// Probes a managed service and returns its request chain.
 pub async fn chain(control: &Control, state: &ClusterState, record: &Record, host: Option<&str>) -> Chain {
     let runs = view::record_containers(state, record);
     let picture = ChainBuilder { state, record, runs: &runs, host };
@@ -71,7 +71,7 @@ async fn status(control: &Control, container: &Name) -> Option<(Name, Status)> {
     Some((container.clone(), serde_json::from_slice(&output).ok()?))
 }
 
-/// Connects to the backends from where the balancer does: from its container, or from its server.
+/// Probes the backends from the same place as the load balancer connects: its container or its server.
 async fn probe_backends(control: &Control, picture: &ChainBuilder<'_>) -> Option<BTreeMap<SocketAddrV4, Outcome>> {
     let (state, targets) = (picture.state, Some(picture.probe_targets()).filter(|targets| !targets.is_empty())?);
     let (server, from) = match state.forwards.get(&picture.record.name) {
@@ -85,7 +85,7 @@ async fn probe_backends(control: &Control, picture: &ChainBuilder<'_>) -> Option
     Some(targets.into_iter().zip(run_probes(control, server, attempts).await.ok()?).collect())
 }
 
-/// Refuses a record that its servers or its program would refuse, before anything is written.
+/// Rejects a record that its servers or its program would not accept, before anything is written.
 pub async fn check_with_servers(control: &Control, state: &ClusterState, record: &Record) -> Result<()> {
     let before = state.records.get(record.spec.kind(), &record.name);
     let same_servers = before.filter(|before| before.spec.instance_servers() == record.spec.instance_servers());
@@ -109,7 +109,8 @@ fn wanted_ports(spec: &Spec) -> Vec<PublishedPort> {
     }
 }
 
-/// Refuses an address outside the server's subnets, and one that a machine answers for unless it `is_ours` already.
+/// Rejects a floating IP outside the server's subnets. Unless `is_ours`, also rejects one that another machine already answers
+/// for.
 async fn check_floating_ip(control: &Control, vip: &Vip, server: &Name, is_ours: bool) -> Result<()> {
     let address = vip.address;
     match run_probes(control, server, vec![ConnectivityProbe { from: None, what: ProbeKind::Neighbour(address) }]).await?.pop() {
@@ -121,7 +122,8 @@ async fn check_floating_ip(control: &Control, vip: &Vip, server: &Name, is_ours:
     }
 }
 
-/// Has the running program check its next configuration. Where none runs, no working configuration can be replaced.
+/// Asks the running program to validate its next configuration. Skipped if none is running, because no working configuration
+/// could then be replaced.
 async fn check_configuration(control: &Control, state: &ClusterState, record: &Record) -> Result<()> {
     let (runs, files, name) = (view::record_containers(state, record), plan::expand_record(state, record).checked, &record.name);
     let picture = ChainBuilder { state, record, runs: &runs, host: None };
@@ -136,7 +138,7 @@ async fn check_configuration(control: &Control, state: &ClusterState, record: &R
     }
 }
 
-/// Packs files, with their secrets opened, for the `check` of a container's script.
+/// Packs files, with their secrets decrypted, as input for the `check` subcommand of a container's script.
 pub fn archive(control: &Control, files: Vec<(String, ProjectedText)>) -> Result<Vec<u8>> {
     let failed = |error| Error::failed(format!("cannot pack a configuration: {error}"));
     let mut bytes = Vec::new();
@@ -152,7 +154,7 @@ pub fn archive(control: &Control, files: Vec<(String, ProjectedText)>) -> Result
     Ok(bytes)
 }
 
-/// Runs the check in the first of these containers that can be reached. None: there is no container.
+/// Runs the check in the first of these containers that can be reached. Returns `None` if there is no container.
 async fn check_on_any(
     control: &Control,
     running: &[&api::resource::ResourceContainer],

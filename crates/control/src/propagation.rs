@@ -1,4 +1,5 @@
-//! When a change has arrived everywhere: every living server has names and routes that were cut from a world with it.
+//! Waits for a change to propagate: every live server must have applied names and routes computed from a state that includes the
+//! change.
 
 use crate::{Control, state_cache::CachedState};
 use api::{ClusterState, Name, cluster::server::Liveness};
@@ -6,24 +7,24 @@ use imbl::OrdMap;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::watch;
 
-/// A server that has not followed by then is slow, or about to be lost: nobody waits longer for it.
+/// The longest wait for propagation. A server that takes longer is slow or about to be lost.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The assignment a server's session has cut last, or found to be still right.
+/// The assignment that a server's session last sent, or last found to be still current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentRevision {
-    /// Sequence of the world it was cut from.
+    /// The sequence number of the cached state that the assignment was computed from.
     pub sequence: u64,
-    /// Its number.
+    /// The assignment's generation.
     pub generation: u64,
 }
 
-/// The latest cut of each server.
+/// The latest [`SentRevision`] of each server.
 #[derive(Default)]
 pub struct SentRevisions(watch::Sender<OrdMap<Name, SentRevision>>);
 
 impl SentRevisions {
-    /// A session has looked at a world.
+    /// Records which assignment a server's session has computed from which cached state.
     pub fn record(&self, server: &Name, sent: SentRevision) {
         self.0.send_modify(|cuts| {
             cuts.insert(server.clone(), sent);
@@ -31,7 +32,8 @@ impl SentRevisions {
     }
 }
 
-/// Waits until every living server has what follows from the world as it is now; those that have not in time.
+/// Waits until every live server has applied an assignment that reflects the current state. Returns the servers that did not
+/// within [`PROPAGATION_TIMEOUT`].
 pub async fn wait_until_applied(control: &Control) -> Vec<Name> {
     let (mut worlds, mut sent) = (control.cache.subscribe(), control.sent_revisions.0.subscribe());
     let mut waiting = PendingServers::new(&worlds.borrow_and_update());
@@ -58,10 +60,10 @@ pub async fn wait_until_applied(control: &Control) -> Vec<Name> {
     behind
 }
 
-/// Servers that are waited for.
+/// The servers that have not applied a change yet.
 struct PendingServers {
     since: u64,
-    /// Which generation has what is waited for, once that is known.
+    /// The generation that each server must apply, once it is known.
     servers: BTreeMap<Name, Option<u64>>,
 }
 
@@ -72,7 +74,7 @@ impl PendingServers {
         Self { since: cached.sequence, servers: alive.map(|name| (name.clone(), None)).collect() }
     }
 
-    /// Forgets those that have it, and those that are not there any more.
+    /// Removes the servers that have applied the change or are no longer alive.
     fn update(&mut self, sent: &OrdMap<Name, SentRevision>, state: &ClusterState) {
         let since = self.since;
         self.servers.retain(|name, needed| {
@@ -129,7 +131,7 @@ mod tests {
         all.update(&sent(9, 4), &state_with_applied(9));
         assert_eq!(all.servers[&name("s1")], None);
         all.update(&sent(10, 5), &state_with_applied(4));
-        // A later cut does not move the goal.
+        // A later assignment does not change the generation that is waited for.
         all.update(&sent(12, 7), &state_with_applied(4));
         assert_eq!(all.servers[&name("s1")], Some(5));
         all.update(&sent(12, 7), &state_with_applied(5));

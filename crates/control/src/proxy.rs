@@ -1,4 +1,4 @@
-//! From what a user typed to the agent that has it.
+//! Resolves a target that the user typed to its placement and to the agent that runs it.
 
 use crate::{Control, agents};
 use api::{
@@ -8,14 +8,14 @@ use api::{
 };
 use wire::client::Client;
 
-/// The placement a target means: a lone container, else an instance by slot, or the only instance of a job.
+/// Resolves a target to a placement: a standalone container, else an instance by slot, or the only instance of a job.
 pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a>, &'a Placement)> {
     if let Some(server) = &target.server
         && !state.servers.contains_key(server)
     {
         return Err(crate::admit::container::no_server(state, server));
     }
-    // A container may be the base of a job of its name: alone, the name means the container.
+    // A container may be the base of a job with the same name. Without a slot, the name refers to the container.
     let lone = target.slot.is_none() && state.containers.contains_key(&target.name);
     let is_meant = |owner: &Owner<'_>, placement: &Placement| match owner {
         Owner::Container(name) => target.slot.is_none() && **name == target.name,
@@ -24,7 +24,7 @@ pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a
     let of_name = state.placements().filter(|(owner, placement)| is_meant(owner, placement));
     let mut found: Vec<_> =
         of_name.filter(|(_, placement)| target.server.as_ref().is_none_or(|server| placement.server == *server)).collect();
-    // During a replacement a slot has two instances: the one that serves is meant, else the newest.
+    // During a replacement a slot has two instances. Prefer the one that is ready, else the newest.
     found.sort_by_key(|(_, p)| (p.slot, p.wanted != Wanted::Run, !state.is_ready(p), std::cmp::Reverse(p.id)));
     found.dedup_by_key(|(_, p)| p.slot);
     match found.as_slice() {
@@ -38,7 +38,7 @@ pub fn resolve<'a>(state: &'a ClusterState, target: &Target) -> Result<(Owner<'a
     }
 }
 
-/// The error for a container that is not there, with the nearest known ones.
+/// Returns the error for a target that does not resolve, with similar names as suggestions.
 pub fn no_container(state: &ClusterState, target: &Target) -> Error {
     if let (Some(slot), Some(job)) = (target.slot, state.jobs.get(&target.name)) {
         let mut placements = state.job_plans.get(&target.name).into_iter().flat_map(|plan| &plan.placements);
@@ -75,13 +75,13 @@ pub fn no_container(state: &ClusterState, target: &Target) -> Error {
         .hint(api::error::suggest::did_you_mean(&near).unwrap_or_else(|| "see: roost ls".to_owned()))
 }
 
-/// The agent of a server.
+/// Returns a client for a server's agent.
 pub fn agent(control: &Control, state: &ClusterState, server: &Name) -> Result<Client> {
     let spec = state.servers.get(server).ok_or_else(|| crate::admit::container::no_server(state, server))?;
     control.agents.client(spec).map_err(|error| agents::with_server_name(server, error))
 }
 
-/// A server for an operation that any could do: the asked one, else this manager's own.
+/// Chooses the server for an operation that any server could run: the requested one, else the manager's own.
 pub fn choose_server<'a>(control: &Control, state: &'a ClusterState, requested: Option<&Name>) -> Result<&'a ServerSpec> {
     let name = requested.unwrap_or(&control.server);
     crate::admit::container::check_server_alive(state, name)?;

@@ -1,4 +1,5 @@
-//! The world: the snapshot, the revision of each key behind it, and the one place where it changes.
+//! The manager's in-memory cache of the store: the cluster state, the revision of each key, and the only place where either
+//! changes.
 
 use crate::tokens::record::{BearerRecord, RegistryToken};
 use api::{
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
-/// A stored value that cannot be read.
+/// The error for a stored value that cannot be deserialised.
 #[derive(Debug, thiserror::Error)]
 #[error("the value of key {key} is not what this version writes")]
 pub struct DecodeError {
@@ -25,38 +26,39 @@ pub struct DecodeError {
     source: serde_json::Error,
 }
 
-/// A snapshot with what commits need to know about it. Cheap to clone.
+/// The cached contents of the store: the cluster state, the records that only the manager needs, and the key revisions that guard
+/// commits. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct CachedState {
-    /// The nouns.
+    /// The cluster state, which is the planner's input.
     pub state: ClusterState,
-    /// Revision of each key's last change; what guards are made of.
+    /// The revision of each key's last change. Commit guards are built from these.
     pub revisions: OrdMap<String, u64>,
-    /// Number of the next server to join.
+    /// The number that the next server to join will get.
     pub next_server: u16,
-    /// Join tokens by key, as stored.
+    /// The serialised records of join tokens, by store key.
     pub tokens: OrdMap<String, Arc<[u8]>>,
-    /// Counts the changes of this process's world: a later world has a greater one.
+    /// A counter of the changes to this process's cache. A later state has a greater number.
     pub sequence: u64,
-    /// Manifests that were pushed, by `repository@digest`.
+    /// The manifests pushed to the registry, keyed by `repository@digest`.
     pub manifests: OrdMap<String, Arc<ManifestRecord>>,
-    /// Tokens of the registry by hash.
+    /// Registry tokens by hash.
     pub registry_tokens: OrdMap<String, Arc<RegistryToken>>,
     /// API tokens by hash.
     pub api_tokens: OrdMap<String, Arc<BearerRecord>>,
-    /// What everybody may do at the registry.
+    /// The registry's settings, which determine the access allowed without a token.
     pub registry: RegistrySettings,
-    /// The last transfers that have ended, by id.
+    /// The most recently finished transfers, by id.
     pub ended_transfers: OrdMap<String, Arc<api::cluster::transfer::TransferView>>,
-    /// How each backup has gone, by name.
+    /// The status of each backup, by name.
     pub backups: OrdMap<String, Arc<api::backup::Status>>,
-    /// Scheduled snapshots, by container.
+    /// The snapshot schedules, by container name.
     pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: ExpansionInputs,
 }
 
-/// What the records were last expanded from.
+/// The inputs from which resources were last expanded into containers and jobs. Expansion runs again only when they change.
 #[derive(Clone, Default)]
 struct ExpansionInputs {
     records: Records,
@@ -84,7 +86,7 @@ impl ExpansionInputs {
 }
 
 impl CachedState {
-    /// What DNS answers in this world; computed once.
+    /// Returns the DNS name table for this state. It is computed on first use and then cached.
     pub fn names(&self) -> Arc<NameTable> {
         Arc::clone(self.names.get_or_init(|| Arc::new(plan::name_table(&self.state))))
     }
@@ -99,17 +101,17 @@ impl CachedState {
         self.sequence += 1;
     }
 
-    /// A guard that a key is as it is in this world.
+    /// Returns a commit guard that fails if the key has changed since this state.
     pub fn guard_unchanged(&self, key: &str) -> store::Guard {
         store::Guard::Unchanged { key: key.to_owned(), revision: self.revisions.get(key).copied().unwrap_or(0) }
     }
 
-    /// Whether a write changes nothing: it deletes a key that is not there.
+    /// Whether a write has no effect, because it deletes a key that does not exist.
     pub fn is_noop(&self, write: &store::Write) -> bool {
         matches!(write, store::Write::Delete { key } if !self.revisions.contains_key(key))
     }
 
-    /// Takes one change of the store in. `None`: the key is gone.
+    /// Applies one change from the store. `value` is the key's new value and revision, or `None` if the key was deleted.
     pub fn apply_change(&mut self, key: &str, value: Option<(&[u8], u64)>) -> Result<(), DecodeError> {
         match value {
             Some((_, revision)) => self.revisions.insert(key.to_owned(), revision),
@@ -214,12 +216,13 @@ fn set_by_string<T: DeserializeOwned>(
     Ok(())
 }
 
-/// Reads a stored value.
+/// Deserialises a stored value. `key` is used only in the error.
 pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, DecodeError> {
     serde_json::from_slice(bytes).map_err(|source| DecodeError { key: key.to_owned(), source })
 }
 
-/// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
+/// Whether a new report differs from the known one at most in the server's resource usage. Such a report is cached without waking
+/// any subscriber.
 fn differs_only_in_usage(known: &Report, fresh: &Report) -> bool {
     let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
@@ -232,7 +235,7 @@ fn differs_only_in_usage(known: &Report, fresh: &Report) -> bool {
         && known.shared == *shared
 }
 
-/// The current world, for everybody to see; changed only through this.
+/// The shared, watchable holder of the current [`CachedState`]. All changes to the cached state go through it.
 pub struct StateCache(watch::Sender<CachedState>);
 
 impl Default for StateCache {
@@ -242,17 +245,18 @@ impl Default for StateCache {
 }
 
 impl StateCache {
-    /// The world as it is now.
+    /// Returns a copy of the current state, which later changes do not affect.
     pub fn current(&self) -> CachedState {
         self.0.borrow().clone()
     }
 
-    /// To be told when it changes.
+    /// Returns a receiver that is notified whenever the state changes.
     pub fn subscribe(&self) -> watch::Receiver<CachedState> {
         self.0.subscribe()
     }
 
-    /// Changes it; `change` says whether anything that names or plans depend on did.
+    /// Modifies the cached state, refreshes the data derived from it, and returns the closure's result. This always wakes every
+    /// subscriber, including the stream of every agent.
     pub fn update<T>(&self, change: impl FnOnce(&mut CachedState) -> T) -> T {
         let mut out = None;
         self.0.send_modify(|cached| {
@@ -265,7 +269,8 @@ impl StateCache {
         }
     }
 
-    /// Puts a new report in, unless it says what the last one said. Gives back the former.
+    /// Caches a server's report. Returns `None`, and wakes no subscriber, if nothing but resource usage has changed. Otherwise
+    /// returns `Some` of the server's previous report, if it had one.
     pub fn set_report(&self, report: Report) -> Option<Option<Arc<Report>>> {
         let mut previous = None;
         self.0.send_if_modified(|cached| {
@@ -284,7 +289,7 @@ impl StateCache {
         previous
     }
 
-    /// Puts in which ports a server's programs have, as asked since its last report.
+    /// Updates a server's cached report with the host ports in use, which were fetched from its agent after that report.
     pub fn set_ports(&self, server: &Name, ports: Vec<HeldPort>) {
         self.0.send_if_modified(|cached| {
             let Some(report) = cached.state.reports.get_mut(server).filter(|report| report.ports != ports) else {
@@ -296,7 +301,7 @@ impl StateCache {
         });
     }
 
-    /// Sets a server's liveness; says whether it is another than before.
+    /// Sets a server's liveness, and returns whether it changed.
     pub fn set_liveness(&self, server: &Name, liveness: Liveness) -> bool {
         self.0.send_if_modified(|cached| {
             let changed = cached.state.liveness.get(server) != Some(&liveness);
@@ -311,7 +316,7 @@ impl StateCache {
         })
     }
 
-    /// Waits until the store's changes up to `revision` are in.
+    /// Waits until the cache has applied the store's changes up to `revision`.
     pub async fn wait_for_revision(&self, revision: u64) {
         let mut listen = self.subscribe();
         let _ = listen.wait_for(|cached| cached.state.revision >= revision).await;

@@ -1,4 +1,4 @@
-//! Drives a session of [`treesync`] between two agents. The manager passes the frames on, so the servers need not reach each other.
+//! Drives a [`treesync`] session between two agents. The manager relays the frames, so the servers need not reach each other.
 
 use api::{Bytes, Error, Name, Result, cluster::transfer::TransferProgress};
 use std::{io, time::Duration};
@@ -6,13 +6,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, Rea
 use treesync::frame::{self, HEADER_BYTES, Signal};
 use wire::client::Upgraded;
 
-/// Bytes that are read or written at a time.
+/// The size of the read and write buffers, in bytes.
 const BUFFER: usize = 64 << 10;
-/// After a round as short as this, little is left for the last one.
+/// A round shorter than this ends the pre-copy phase, because little is left for the last round.
 const SHORT_ROUND: Duration = Duration::from_millis(300);
-/// Most rounds before the last one.
+/// The maximum number of rounds before the last one.
 const ROUNDS_MAX: u32 = 8;
-/// A limited stream may catch up by so much after a pause.
+/// How much unused time a bandwidth-limited stream may make up in a burst after a pause.
 const BURST: Duration = Duration::from_millis(100);
 
 /// The connection to one agent.
@@ -31,7 +31,7 @@ impl Side {
     }
 }
 
-/// A session. A broken connection is an error of the kind `Unreachable`: a new session can resume.
+/// A relayed sync session. A broken connection gives an error of the kind `Unreachable`, after which a new session can resume.
 pub struct Relay<F> {
     source: Side,
     target: Side,
@@ -40,13 +40,13 @@ pub struct Relay<F> {
 }
 
 impl<F: FnMut(TransferProgress)> Relay<F> {
-    /// Passes the target's inventory to the source.
+    /// Opens a session by forwarding the target's inventory to the source.
     pub async fn open(mut source: Side, mut target: Side, report: F) -> Result<Self> {
         forward_frames(&mut target.from, &mut source.to, None, |_, _| {}).await?;
         Ok(Self { source, target, progress: TransferProgress::default(), report })
     }
 
-    /// Runs rounds while the trees are in use, for as long as the rounds get shorter.
+    /// Runs pre-copy rounds while the files are still in use, for as long as the rounds get shorter.
     pub async fn converge(&mut self, bandwidth: Option<Bytes>) -> Result<()> {
         let mut before = Duration::MAX;
         for _ in 0..ROUNDS_MAX {
@@ -80,7 +80,7 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
             }
             report(*progress);
         });
-        // The target answers early when it fails.
+        // Read from the target concurrently, because it responds early when it fails.
         match tokio::try_join!(target.from.next(), sent)? {
             ((_, signal), ()) if signal == Some(Signal::End { last }) => Ok(()),
             _ => Err(Error::failed(format!("server {} did not acknowledge the files", target.from.server))),
@@ -88,7 +88,7 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
     }
 }
 
-/// Passes frames on, up to the end of an inventory or a round.
+/// Forwards frames up to the end of an inventory or a round, at no more than `limit` bytes per second.
 async fn forward_frames(
     from: &mut Incoming,
     to: &mut Outgoing,
@@ -116,7 +116,7 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// The next frame, and the signal in it.
+    /// Reads the next frame, and decodes it if it is a signal.
     async fn next(&mut self) -> Result<(Vec<u8>, Option<Signal>)> {
         match self.read().await.map_err(|error| connection_error(&self.server, &error))? {
             (_, Some(Signal::Failed(why))) => {

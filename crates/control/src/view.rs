@@ -1,4 +1,4 @@
-//! What people see, computed from a snapshot. Pure.
+//! Computes the API's views of containers, jobs and servers from the cluster state. Does no I/O.
 
 use api::{
     ClusterState, Name,
@@ -12,17 +12,17 @@ use api::{
 };
 use std::sync::Arc;
 
-/// A container or instance before anything is said of it.
+/// Identifies a container or instance, so that it can be listed without building its view.
 pub enum ContainerRef {
-    /// A lone container.
+    /// A standalone container, which belongs to no job.
     Standalone(Name),
-    /// One that was removed and is not gone yet: its name is not free before.
+    /// A container that has been deleted but is still on its server. Its name cannot be reused until it is gone.
     Removing(Name),
-    /// An instance of a job, by its place in the plan.
+    /// An instance of a job, identified by its index in the placements of the job's plan.
     Instance(Name, usize),
 }
 
-/// Every container and instance, with its name: lone ones first, then jobs' by slot.
+/// Lists every container and instance with its name: standalone containers first, then each job's instances by slot.
 pub fn container_refs(state: &ClusterState) -> Vec<(String, ContainerRef)> {
     let lone = state.containers.keys().map(|name| (name, ContainerRef::Standalone(name.clone())));
     let removed = state.container_plans.iter().filter(|(name, _)| !state.containers.contains_key(*name));
@@ -38,7 +38,7 @@ pub fn container_refs(state: &ClusterState) -> Vec<(String, ContainerRef)> {
     lone.into_iter().map(|(name, seen)| (name.to_string(), seen)).chain(jobs).collect()
 }
 
-/// What is said of one of them.
+/// Builds the view of one container or instance. Returns `None` if it is not in the cluster state.
 pub fn from_ref(state: &ClusterState, reference: &ContainerRef) -> Option<ContainerView> {
     match reference {
         ContainerRef::Standalone(name) => state.containers.get(name).map(|spec| container(state, spec)),
@@ -55,12 +55,12 @@ pub fn from_ref(state: &ClusterState, reference: &ContainerRef) -> Option<Contai
     }
 }
 
-/// Every container and instance.
+/// Returns the views of all containers and instances.
 pub fn containers(state: &ClusterState) -> Vec<ContainerView> {
     container_refs(state).iter().filter_map(|(_, seen)| from_ref(state, seen)).collect()
 }
 
-/// A lone container.
+/// Returns the view of a standalone container.
 pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
     let plan = state.container_plans.get(&spec.name);
     let placement = plan.and_then(|plan| plan.placement.as_ref());
@@ -88,7 +88,8 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
     view
 }
 
-/// Its server has not begun what was ordered last: how the run before ended says nothing of the next one.
+/// Shows an exited or failed container as pending, because its server has not begun the requested restart yet. The outcome of the
+/// previous run no longer applies.
 fn mark_restart_pending(view: &mut ContainerView) {
     if matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)) && !view.is_server_lost() {
         (view.phase, view.state) = (Some(Phase::Pending), InstanceState::Pending);
@@ -96,7 +97,7 @@ fn mark_restart_pending(view: &mut ContainerView) {
     }
 }
 
-/// A job's instances that are placed, by slot.
+/// Returns the views of a job's placed instances, sorted by slot.
 fn instances(state: &ClusterState, job: &Name, plan: &JobPlan) -> Vec<ContainerView> {
     let spec = state.jobs.get(job);
     let mut views: Vec<_> = plan.placements.iter().map(|placement| instance(state, job, spec, placement)).collect();
@@ -104,7 +105,8 @@ fn instances(state: &ClusterState, job: &Name, plan: &JobPlan) -> Vec<ContainerV
     views
 }
 
-/// The containers that a record comes to. A job of it stands for its one instance.
+/// Returns the status of each container that a resource's record expands to. A job that it expands to is represented by one
+/// instance, a healthy one if possible.
 pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceContainer> {
     let own = state.owners.iter().filter(|(_, (kind, of))| (*kind, of) == (record.spec.kind(), &record.name));
     let one = |name: &Name| {
@@ -132,7 +134,8 @@ pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceC
     own.filter_map(|(name, _)| one(name)).collect()
 }
 
-/// The instances of a container or job whose new files have not been delivered, each with the reason.
+/// Returns the instances of a container or job whose updated config or secret files have not been delivered, each with the
+/// reason.
 pub fn undelivered(state: &ClusterState, user: &Name) -> impl Iterator<Item = (String, String)> {
     let lone = state.containers.get(user).map(|spec| container(state, spec));
     let instances = job(state, user).into_iter().flat_map(|job| job.instances);
@@ -142,7 +145,8 @@ pub fn undelivered(state: &ClusterState, user: &Name) -> impl Iterator<Item = (S
     })
 }
 
-/// What is known of a container is about its predecessor, or about the run before a restart.
+/// Whether the container's placement or report still describes an earlier container of the same name, or the run before a
+/// restart.
 fn is_outdated(state: &ClusterState, spec: &ContainerSpec) -> bool {
     let Some(placement) = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
     let asked = state.report_of(placement).and_then(|report| report.asked);
@@ -234,7 +238,7 @@ fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &P
     view.state = instance_state(state.liveness(&placement.server), placement.wanted, report);
 }
 
-/// The one word for where an instance stands.
+/// Derives an instance's displayed state from its server's liveness, its desired state and its report.
 fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
     if matches!(liveness, Liveness::Lost) {
         return InstanceState::Unknown;
@@ -245,7 +249,8 @@ fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceRe
     InstanceState::from_report(wanted, report)
 }
 
-/// The same whole. None: it is being removed, and nobody knows any more what it was made of.
+/// Adds the template and the image configuration to a container's view. Returns `None` if the container is being removed and its
+/// spec no longer exists.
 pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDetail> {
     let lone = state.containers.values().find(|spec| view.job.is_none() && spec.name.as_str() == view.name);
     let job = view.job.as_ref().and_then(|job| state.jobs.get(job));
@@ -263,7 +268,7 @@ pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDeta
     })
 }
 
-/// A job.
+/// Returns the view of a job with its instances, or `None` if the job does not exist.
 pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
     let plan = state.job_plans.get(name);
     let instances = plan.map(|plan| instances(state, name, plan)).unwrap_or_default();
@@ -293,7 +298,7 @@ pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
     })
 }
 
-/// A server.
+/// Returns the view of a server, with its usage and the resources that its instances reserve.
 pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
     let mut view = ServerView {
         spec: spec.clone(),
@@ -318,7 +323,7 @@ pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
     view
 }
 
-/// The template a placement runs.
+/// Returns the pod template that a placement runs.
 pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
     match owner {
         Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),

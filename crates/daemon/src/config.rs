@@ -1,4 +1,4 @@
-//! What this machine remembers of being a server: one small file, and the places everything else is at.
+//! This server's configuration file, and the paths of its state and run directories.
 
 use api::{Error, Name, Result, path};
 use serde::{Deserialize, Serialize};
@@ -10,37 +10,37 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file. Read at each start of daemon, manager and agent.
+/// The contents of `config.json`. The daemon, the manager and the agent each read it when they start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// [`api::FORMAT_VERSION`] of whoever wrote it.
+    /// The [`api::FORMAT_VERSION`] of the Roost version that wrote the file.
     pub format: u32,
-    /// Name of this server.
+    /// The name of this server.
     pub name: Name,
-    /// Address other servers reach it at.
+    /// The address at which other servers reach this one.
     pub address: IpAddr,
-    /// That is none of its own: a router stands before it and translates. So it never changes.
+    /// Whether `address` belongs to a NAT router in front of this server. If so, the agent never updates it.
     #[serde(default)]
     pub translated: bool,
-    /// Runs the control plane as well.
+    /// Whether this server also runs the control plane.
     pub manager: bool,
-    /// Where the control plane answers.
+    /// The address of the manager's API.
     pub control: SocketAddr,
-    /// Names of containers end in this.
+    /// The cluster's DNS domain, in which containers have their names.
     pub domain: String,
 }
 
-/// A place below the state directory.
+/// Returns a path below the state directory.
 pub fn state_path(part: &str) -> PathBuf {
     Path::new(path::STATE_DIR).join(part)
 }
 
-/// A place below the run directory.
+/// Returns a path below the run directory.
 pub fn run_path(part: &str) -> PathBuf {
     Path::new(path::RUN_DIR).join(part)
 }
 
-/// Where the identity of this server is.
+/// Returns the path of this server's TLS identity.
 pub fn identity_path() -> PathBuf {
     state_path("identity")
 }
@@ -49,7 +49,7 @@ fn file() -> PathBuf {
     state_path("config.json")
 }
 
-/// What this machine remembers; none when it is no server.
+/// Loads the configuration. Returns `None` if this machine is not a server.
 pub fn load() -> Result<Option<Config>> {
     let text = match fs::read(file()) {
         Ok(text) => text,
@@ -69,12 +69,12 @@ fn unreadable(error: &dyn std::error::Error) -> Error {
     Error::from_chain(api::Kind::Failed, format!("{} cannot be read", file().display()), error)
 }
 
-/// The same, where it must be there.
+/// Loads the configuration, and fails if this machine is not a server.
 pub fn require() -> Result<Config> {
     load()?.ok_or_else(|| Error::not_found("this machine is no server of a cluster").hint("roost up -d, or roost join <token>"))
 }
 
-/// Remembers, all or nothing.
+/// Saves the configuration atomically.
 pub fn save(config: &Config) -> Result<()> {
     let failed = |error: std::io::Error| Error::failed(format!("cannot write {}: {error}", file().display()));
     let text = serde_json::to_vec_pretty(config).map_err(|error| Error::failed(error.to_string()))?;
@@ -84,7 +84,7 @@ pub fn save(config: &Config) -> Result<()> {
     opened.and_then(|mut file| file.write_all(&text)).and_then(|()| fs::rename(&fresh, file())).map_err(failed)
 }
 
-/// A directory only root can look into.
+/// Creates a directory if necessary, and restricts it to root (mode 0700).
 pub fn create_private_dir(path: &Path) -> Result<()> {
     use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
     let failed = |error: std::io::Error| Error::failed(format!("cannot make {}: {error}", path.display()));

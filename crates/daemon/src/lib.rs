@@ -1,5 +1,5 @@
-//! The composition root: the only place that knows every part. Builds the manager, the agent and the daemon that supervises them; makes
-//! this machine a server and ends it again; and starts sandboxes.
+//! The composition root: the only crate that depends on all components. It assembles the manager, the agent and the daemon that
+//! supervises them. It also sets this machine up as a server, tears it down again, and starts sandboxes.
 
 mod commands;
 mod config;
@@ -9,86 +9,86 @@ mod processes;
 use api::{Error, Kind, Name, Result, Span, resource::NetworkType};
 use std::{ffi::OsString, io::Write as _, net::IpAddr, process::ExitCode};
 
-/// What a person asks of this machine.
+/// A command that acts on this machine directly instead of through the cluster's API.
 pub enum Request {
-    /// Found a cluster here.
+    /// Creates a new cluster on this machine.
     Up(Up),
-    /// End everything of ours here.
+    /// Stops Roost and removes everything that it created on this machine.
     Down,
-    /// Join a cluster.
+    /// Joins an existing cluster.
     Join(Join),
-    /// Restore a cluster from its backup.
+    /// Restores a cluster from its backup.
     Restore(api::backup::Recovery),
-    /// Leave it.
+    /// Leaves the cluster.
     Leave {
-        /// Also when this server has volumes, whose data is deleted.
+        /// Whether to leave even if this server has volumes. Their data is deleted.
         with_volumes: bool,
     },
-    /// What can this machine do?
+    /// Checks whether this machine meets Roost's requirements.
     Doctor,
-    /// Sandboxes.
+    /// Manages a sandbox cluster.
     Sandbox(SandboxRequest),
 }
 
-/// How to found a cluster.
+/// The options of `roost up`, which creates a cluster.
 pub struct Up {
-    /// Come back once it runs.
+    /// Whether to return once the daemon is running, instead of staying in the foreground.
     pub detach: bool,
-    /// Address other servers reach this one at.
+    /// The address at which other servers reach this one.
     pub advertise: Option<IpAddr>,
-    /// Name of this server.
+    /// The name of this server.
     pub name: Option<Name>,
-    /// Name of the cluster.
+    /// The name of the cluster.
     pub cluster: Name,
-    /// Addresses of all containers.
+    /// The address range for all containers in the cluster, in CIDR notation.
     pub range: String,
-    /// Prefix length of a server's own part.
+    /// The prefix length of the subnet that each server gets from `range`.
     pub prefix: u8,
-    /// Names end in this.
+    /// The cluster's DNS domain.
     pub domain: String,
-    /// How its own network connects servers: `vxlan`, `routed`, `bgp` or `wireguard`.
+    /// How the default network connects servers: `vxlan`, `routed`, `bgp` or `wireguard`.
     pub network: NetworkType,
-    /// That network has IPv6 too.
+    /// Whether the default network also has IPv6.
     pub ipv6: bool,
 }
 
-/// How to join one.
+/// The options of `roost join`, which adds this machine to a cluster.
 pub struct Join {
-    /// The token.
+    /// The join token that the cluster's manager issued.
     pub token: String,
-    /// Name of this server.
+    /// The name of this server.
     pub name: Option<Name>,
-    /// Address other servers reach this one at.
+    /// The address at which other servers reach this one.
     pub advertise: Option<IpAddr>,
-    /// Addresses of its containers.
+    /// The subnet for this server's containers, in CIDR notation.
     pub subnet: Option<String>,
-    /// Labels, `key=value`.
+    /// The server's labels, each as `key=value`.
     pub labels: Vec<String>,
 }
 
-/// What to do with a sandbox.
+/// A subcommand of `roost sandbox`.
 pub enum SandboxRequest {
-    /// Start one with so many servers.
+    /// Starts a sandbox with this number of servers.
     Up { sandbox: String, servers: u16, network: NetworkType, ipv6: bool },
-    /// Remove it.
+    /// Removes a sandbox.
     Down { sandbox: String },
-    /// List all, as a table or as JSON.
+    /// Lists all sandboxes, as a table or as JSON.
     List { json: bool },
-    /// Run a command in a server.
+    /// Runs a command on one of the sandbox's servers.
     Enter { sandbox: String, server: String, command: Vec<String> },
-    /// Cut a server off.
+    /// Disconnects a server from the sandbox's network.
     Cut { sandbox: String, server: String },
-    /// End a cut, and slowness.
+    /// Restores a server's network after `Cut` or `Slow`.
     Heal { sandbox: String, server: String },
-    /// Power it off.
+    /// Powers a server off.
     Kill { sandbox: String, server: String },
-    /// Power it on.
+    /// Powers a server on.
     Start { sandbox: String, server: String },
-    /// Make its network slow and lossy.
+    /// Adds delay and packet loss to a server's network.
     Slow { sandbox: String, server: String, delay: Span, loss: f32 },
 }
 
-/// Runs a request; its exit code when it is not an error.
+/// Runs a request and returns the process's exit code.
 pub fn run(request: Request) -> Result<u8> {
     match request {
         Request::Doctor => commands::doctor::run(),
@@ -119,7 +119,8 @@ pub fn run(request: Request) -> Result<u8> {
     }
 }
 
-/// Processes of ours that nobody types: `roost shim …` and its like. None when the first word is something else.
+/// Runs an internal subcommand that only Roost itself invokes, such as `roost shim`. Returns `None` if the first argument is not
+/// one of them.
 pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
     let rest = args.get(2..).unwrap_or_default().to_vec();
     Some(match args.get(1)?.to_str()? {
@@ -140,12 +141,12 @@ pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
     })
 }
 
-/// The end of a part that ran as a process of its own.
+/// Converts the result of an internal process into its exit code, and prints any error.
 fn into_exit_code(ended: Result<()>) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Not by a macro that panics when nobody takes it.
+            // Avoid `eprintln!`, which panics if standard error is closed.
             let mut text = format!("{error}\n");
             text.extend(error.details.iter().map(|line| format!("  {line}\n")));
             let _ = std::io::stderr().write_all(text.as_bytes());
@@ -161,12 +162,12 @@ fn require_root() -> Result<()> {
     Err(Error::new(Kind::NotAllowed, "this needs root").hint("repeat it with sudo"))
 }
 
-/// A talk line on standard error.
+/// Prints a progress line with a check mark to standard error.
 fn print_progress(line: &str) {
     base::stdio::note(&format!("✓ {line}"));
 }
 
-/// What was asked for, on standard output.
+/// Prints a command's result to standard output.
 fn print_output(text: &str) -> Result<()> {
     base::stdio::print(text).map_err(|error| Error::failed(format!("cannot write to standard output: {error}")))
 }

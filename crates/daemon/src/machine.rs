@@ -1,4 +1,4 @@
-//! What this machine is and has.
+//! Detects this machine's name, address, hardware and features.
 
 use api::{Bytes, Cpu, Error, Name, Result, cluster::server::ServerFacts, primitives::name::NAME_MAX};
 use std::{
@@ -7,14 +7,14 @@ use std::{
     path::Path,
 };
 
-/// The host name as a server's name.
+/// Derives a server name from the machine's host name.
 pub fn host_name() -> Result<Name> {
     let host =
         nix::unistd::gethostname().map_err(|error| Error::failed(format!("this machine's host name cannot be read: {error}")))?;
     Name::parse("server", &label(&host.to_string_lossy())).map_err(|error| error.hint("give this server a name: --name s1"))
 }
 
-/// The first part of a host name; what cannot be in a server's name becomes a hyphen, and what is too long is left out.
+/// Turns the first label of a host name into a server name. Invalid characters become hyphens, and a long name is truncated.
 fn label(host: &str) -> String {
     let first = host.split('.').next().unwrap_or_default().to_ascii_lowercase();
     let label = first.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' });
@@ -22,8 +22,8 @@ fn label(host: &str) -> String {
     label.trim_end_matches('-').to_owned()
 }
 
-/// The address this machine would send from towards others. Connecting a UDP socket sends nothing: the kernel only looks its
-/// routes up (here for an address reserved for documentation, RFC 5737).
+/// Returns the source address of this machine's default route, or loopback if there is none. It connects a UDP socket to a
+/// documentation address (RFC 5737), which only looks up the route and sends nothing.
 pub fn own_address() -> IpAddr {
     let probe = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
@@ -44,7 +44,8 @@ fn memory() -> Bytes {
     Bytes(kilobytes.unwrap_or(0) * 1024)
 }
 
-/// `v2` when the unified hierarchy is all there is, `hybrid` when it is beside the others, else `v1`.
+/// Returns the cgroup mode: `v2` if only the unified hierarchy is mounted, `hybrid` if it is mounted beside the v1 hierarchies,
+/// and otherwise `v1`.
 pub fn cgroups() -> &'static str {
     let at = |path: &str| Path::new(path).exists();
     if at("/sys/fs/cgroup/cgroup.controllers") {
@@ -56,7 +57,7 @@ pub fn cgroups() -> &'static str {
     }
 }
 
-/// Is there such a program?
+/// Whether a program is installed in one of the standard system directories.
 pub fn has_program(name: &str) -> bool {
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"]
         .iter()
@@ -68,7 +69,7 @@ fn has_file_system(name: &str) -> bool {
         .is_ok_and(|text| text.lines().any(|line| line.split_whitespace().last() == Some(name)))
 }
 
-/// Things this machine can do, by the words people know them by.
+/// Returns the names of the features that this machine supports, as shown to users.
 pub fn features() -> Vec<String> {
     let mut out = Vec::new();
     let mut add = |there: bool, what: &str| {
@@ -84,7 +85,7 @@ pub fn features() -> Vec<String> {
     out
 }
 
-/// Everything the cluster wants to know.
+/// Collects the facts about this machine that are reported to the cluster.
 pub fn facts() -> ServerFacts {
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(1));
     let uname = nix::sys::utsname::uname().ok();
@@ -99,7 +100,7 @@ pub fn facts() -> ServerFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         features: features(),
         subnets: net::connected_subnets(),
-        // Its agent has it.
+        // The agent adds the WireGuard key later.
         wireguard: None,
     }
 }

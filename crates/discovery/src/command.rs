@@ -1,193 +1,194 @@
-//! What can be asked of the one true state, and what it says.
+//! The commands that change the discovery state, and their results.
 
 use crate::entry::{Check, Node, Pair, Service, Session, Stamp, Status, UserEvent};
 use api::Error;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A wish that changes something.
+/// A request to change the discovery state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryCommand")]
 pub enum Command {
-    /// Make something known.
+    /// Register a node, a service or checks.
     Register(Registration),
-    /// Make it known no more.
+    /// Deregister a node, a service or a check.
     Deregister(Deregistration),
-    /// Say how something is.
+    /// Report the result of a check.
     Report(Report),
-    /// Do something to a key.
+    /// Run one operation on the key-value store.
     Key(KeyCommand),
-    /// Do several things to keys: all or none.
+    /// Run several key-value operations atomically.
     Transaction(Vec<KeyCommand>),
-    /// Begin a session.
+    /// Create a session.
     CreateSession(Session),
-    /// End the session with this id.
+    /// Destroy the session with this id.
     DestroySession(String),
-    /// Keep the session with this id for another while.
+    /// Renew the session with this id, which restarts its TTL.
     RenewSession(String),
-    /// Call something out.
+    /// Fire a user event.
     Fire(UserEvent),
 }
 
-/// A node, with a service and checks, all or none.
+/// An atomic registration of a node, a service and checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryRegistration")]
 pub struct Registration {
-    /// What they are on, if it is to be another than is known.
+    /// The node that the service and checks are on. Needed only if the node is new or has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Node>,
-    /// The service.
+    /// The service to register.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<Service>,
-    /// Checks of the service or of the node.
+    /// The checks to register, for the service or for the node.
     #[serde(default)]
     pub checks: Vec<Check>,
-    /// Other checks of the service go.
+    /// Whether to remove the service's existing checks that are not listed in `checks`.
     #[serde(default)]
     pub replace_checks: bool,
 }
 
-/// What goes: a check, else a service with its checks, else the whole node.
+/// A deregistration. It removes the check if one is given, or else the service with its checks, or else the whole node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryWithdrawal")]
 pub struct Deregistration {
-    /// The node.
+    /// The name of the node.
     pub node: String,
-    /// Only this service of it.
+    /// The id of the service to remove from the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
-    /// Only this check of it.
+    /// The id of the check to remove from the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
 }
 
-/// What a check found.
+/// The result of running a health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryReport")]
 pub struct Report {
-    /// The check's node.
+    /// The name of the node that the check is on.
     pub node: String,
-    /// The check.
+    /// The id of the check.
     pub check: String,
-    /// How it is.
+    /// The check's new status.
     pub status: Status,
-    /// Why.
+    /// The check's output, which explains the status.
     #[serde(default)]
     pub output: String,
 }
 
-/// What can be done to a key.
+/// The kind of an operation on the key-value store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schemars(rename = "DiscoveryVerb")]
 pub enum Verb {
-    /// It has this value.
+    /// Set the key's value.
     #[default]
     Set,
-    /// The same, if it was last changed with this index; 0: if it is not there.
+    /// Set the key's value if the key was last modified at the given index. With index 0, set it only if the key does not exist.
     Cas,
-    /// The same, and this session holds it, unless another does.
+    /// Set the key's value and lock the key for the given session, unless another session holds the lock.
     Lock,
-    /// The same, and this session holds it no more, if it did.
+    /// Set the key's value and release its lock, if the given session holds the lock.
     Unlock,
-    /// Read it; it must be there.
+    /// Read the key, and fail if it does not exist.
     Get,
-    /// Read it, if it is there.
+    /// Read the key, without failing if it does not exist.
     GetOrEmpty,
-    /// Read all keys that begin so.
+    /// Read all keys with this prefix.
     GetTree,
-    /// Fail unless it was last changed with this index.
+    /// Fail unless the key was last modified at the given index.
     CheckIndex,
-    /// Fail unless this session holds it.
+    /// Fail unless the given session holds the key's lock.
     CheckSession,
-    /// Fail if it is there.
+    /// Fail if the key exists.
     CheckNotExists,
-    /// Delete it.
+    /// Delete the key.
     Delete,
-    /// Delete all keys that begin so.
+    /// Delete all keys with this prefix.
     DeleteTree,
-    /// Delete it, if it was last changed with this index.
+    /// Delete the key if it was last modified at the given index.
     DeleteCas,
 }
 
-/// Something to do to a key.
+/// One operation on the key-value store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryKeyCommand")]
 pub struct KeyCommand {
-    /// What.
+    /// The kind of operation.
     pub verb: Verb,
-    /// To which.
+    /// The key, or the key prefix for an operation on a tree.
     pub key: String,
-    /// The value in base64.
+    /// The value to write, encoded in base64.
     #[serde(default)]
     pub value: String,
-    /// A number that means something to its owner; absent: as before.
+    /// An opaque number that the client stores with the value.
     #[serde(default)]
     pub flags: u64,
-    /// The index that is expected.
+    /// The modification index that the key must have, for the operations that compare it.
     #[serde(default)]
     pub index: u64,
-    /// The session that locks or unlocks.
+    /// The id of the session that locks or unlocks the key.
     #[serde(default)]
     pub session: String,
 }
 
-/// What a command came to.
+/// The result of a discovery command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryAnswer")]
 pub enum Answer {
-    /// It is so.
+    /// The command succeeded.
     Done,
-    /// Whether it was done: another was quicker, or holds the key.
+    /// Whether the key was written. A write is skipped if the key was modified in the meantime, or another session holds its
+    /// lock.
     Written(bool),
     /// The keys that a transaction read or wrote.
     Pairs(Vec<KeyResult>),
-    /// Why a transaction was not done.
+    /// The errors that made a transaction fail.
     Errors(Vec<TransactionError>),
 }
 
-/// A key as a transaction found or left it.
+/// A key-value entry that a transaction read or wrote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryFoundPair")]
 pub struct KeyResult {
-    /// The key.
+    /// The name of the key.
     pub key: String,
-    /// Its value, and who holds it.
+    /// The key's value, and the session that holds its lock.
     pub pair: Pair,
-    /// When it came and changed.
+    /// The indexes at which the key was created and last modified.
     pub stamp: Stamp,
 }
 
-/// What kept a transaction from being done.
+/// The failure of one operation, which made its transaction fail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryTransactionError")]
 pub struct TransactionError {
-    /// Which of its parts, from 0.
+    /// The position of the failed operation in the transaction, counted from 0.
     pub part: usize,
-    /// Why.
+    /// The error message.
     pub why: String,
 }
 
-/// An answer, and the index at which it is true.
+/// The result of a command, with the index of the discovery state that includes its changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryAnswered")]
 pub struct IndexedAnswer {
-    /// Whoever has seen this index sees what was done.
+    /// The state index after the command. A replica that has reached this index includes the command's changes.
     pub index: u64,
-    /// What came of it.
+    /// The result of the command.
     pub answer: Answer,
 }
 
-/// An answer, or why there is none.
+/// The response to a discovery command: its result, or the error with which it was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryOutcome")]
 pub enum Outcome {
-    /// It was decided, and is on the disk.
+    /// The command was accepted, and its changes are stored on disk.
     Answered(IndexedAnswer),
-    /// Nothing has changed.
+    /// The command was rejected, and nothing has changed.
     Refused(Error),
 }
 

@@ -1,4 +1,5 @@
-//! What a name below the domain of discovery means, and which name an address has. Records are made of it elsewhere.
+//! Resolves DNS names in the discovery domain to service instances or nodes, and addresses back to names. The `edge` crate builds
+//! the DNS records from the results.
 
 use crate::{
     entry::Node,
@@ -9,26 +10,26 @@ use std::{
     sync::Arc,
 };
 
-/// What a name leads to.
+/// The result of looking up a DNS name in the discovery state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NameMatch<'a> {
-    /// Instances of a service that are well; if a tag is told, only those that have it count.
+    /// The healthy instances of a service. If the name included a tag, the caller must keep only the instances with that tag.
     Instances(&'a [Arc<Instance>], Option<String>),
-    /// A node.
+    /// The name refers to this node.
     Node(&'a Arc<Row<Node>>),
-    /// An address that is written in the name itself.
+    /// The name itself encodes this address, as in `0a000401.addr`.
     Address(IpAddr),
-    /// Names are below it, and nothing is at it.
+    /// The name has no records, but there are names below it.
     Empty,
     /// There is no such name.
     Unknown,
 }
 
-/// Words that say what the part before them names.
+/// The labels that state what the preceding part of a DNS name refers to, such as `service` in `web.service`.
 const KINDS: [&str; 3] = ["service", "node", "addr"];
 
-/// Finds a name in lower case, without the domain: `web`, `web.service`, `v1.web.service`, `_web._tcp.service`, `n1.node`, each also with
-/// the datacenter behind it.
+/// Looks up a lower-case DNS name from which the domain has been removed. The forms are `web`, `web.service`, `v1.web.service`,
+/// `_web._tcp.service` and `n1.node`, and the datacenter may follow `service`, `node` or `addr`.
 pub fn lookup_name<'a>(state: &'a State, name: &str, datacenter: &str) -> NameMatch<'a> {
     let near = name.strip_suffix(datacenter).and_then(|rest| rest.strip_suffix('.'));
     let name = near.filter(|rest| KINDS.contains(&rest.rsplit('.').next().unwrap_or_default())).unwrap_or(name);
@@ -38,14 +39,15 @@ pub fn lookup_name<'a>(state: &'a State, name: &str, datacenter: &str) -> NameMa
         Some((rest, "addr")) => parse_hex_address(rest).map_or(NameMatch::Unknown, NameMatch::Address),
         _ => match lookup_service(state, name) {
             NameMatch::Unknown if name.is_empty() || KINDS.contains(&name) || name == datacenter => NameMatch::Empty,
-            // Only the long form has tags, or a host in the domain could never be told from one.
+            // Only the form with `.service` may have a tag. Otherwise a tag could not be distinguished from a host name in the
+            // domain.
             NameMatch::Instances(_, Some(_)) if !name.starts_with('_') => NameMatch::Unknown,
             found => found,
         },
     }
 }
 
-/// `web`, `v1.web`, or as in RFC 2782 `_web._tcp` and `_web._v1`.
+/// Looks up a service by a name of the form `web` or `v1.web`, or of the RFC 2782 form `_web._tcp` or `_web._v1`.
 fn lookup_service<'a>(state: &'a State, name: &str) -> NameMatch<'a> {
     if let Some(group) = state.group(name) {
         return instances_or_unknown(group.healthy(), None);
@@ -59,13 +61,14 @@ fn lookup_service<'a>(state: &'a State, name: &str) -> NameMatch<'a> {
     found.map_or(NameMatch::Unknown, |(tag, group)| instances_or_unknown(group.healthy(), tag.map(str::to_owned)))
 }
 
-/// A service of which nothing is well does not exist, and so nobody keeps an empty answer.
+/// Returns the instances if any has the tag. A service without a matching healthy instance is reported as unknown, so that no
+/// resolver caches an empty answer.
 fn instances_or_unknown(instances: &[Arc<Instance>], tag: Option<String>) -> NameMatch<'_> {
     let counts = |one: &Arc<Instance>| tag.as_ref().is_none_or(|tag| has_tag(one, tag));
     if instances.iter().any(counts) { NameMatch::Instances(instances, tag) } else { NameMatch::Unknown }
 }
 
-/// Whether an instance has a tag, whatever its case.
+/// Whether an instance has the tag, ignoring case.
 pub fn has_tag(instance: &Instance, tag: &str) -> bool {
     let lower = (!tag.is_ascii()).then(|| tag.to_lowercase());
     instance
@@ -75,7 +78,7 @@ pub fn has_tag(instance: &Instance, tag: &str) -> bool {
         .any(|own| lower.as_ref().map_or_else(|| own.eq_ignore_ascii_case(tag), |lower| own.to_lowercase() == *lower))
 }
 
-/// `0a000401` is 10.0.4.1; 32 digits are an address of IPv6.
+/// Parses an address in hex: 8 digits for IPv4, such as `0a000401` for 10.0.4.1, or 32 digits for IPv6.
 fn parse_hex_address(hex: &str) -> Option<IpAddr> {
     let digits = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     match hex.len() {
@@ -85,7 +88,7 @@ fn parse_hex_address(hex: &str) -> Option<IpAddr> {
     }
 }
 
-/// The name that [`find`] reads as this address, without the domain.
+/// Returns the `.addr` name, without the domain, that [`lookup_name`] resolves to this address.
 pub fn address_name(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08x}.addr", address.to_bits()),
@@ -93,7 +96,7 @@ pub fn address_name(address: IpAddr) -> String {
     }
 }
 
-/// The name of an address, without the domain.
+/// Returns the name for a reverse (PTR) lookup of an address, without the domain.
 pub fn reverse_lookup(state: &State, address: IpAddr) -> Option<String> {
     let (kind, name) = state.address_owner(&address.to_string())?.split_once('/')?;
     Some(format!("{}.{kind}", name.to_ascii_lowercase()))

@@ -1,40 +1,40 @@
-//! What discovery knows, entry by entry, and how an entry changes.
+//! The entries of the discovery state (nodes, services, checks, keys, sessions and events), and the changes that replicate them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Free words about something, by name.
+/// Arbitrary key-value metadata.
 pub type Labels = BTreeMap<String, String>;
 
-/// Whose an entry is.
+/// The source of a discovery entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryOrigin")]
 pub enum Origin {
-    /// Follows from the cluster's containers. Stored nowhere, changed by nobody else.
+    /// The entry is derived from the cluster's servers and containers. It is not stored, and clients cannot change it.
     Cluster,
-    /// Somebody registered it.
+    /// A client registered the entry.
     #[default]
     Registered,
 }
 
-/// How something is, the best first.
+/// The status of a health check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryStatus")]
 pub enum Status {
-    /// Well.
+    /// The check succeeds.
     Passing,
-    /// Not quite well; it is led to all the same.
+    /// The check reports a problem, but the instance still receives traffic.
     Warning,
-    /// Nothing leads to it.
+    /// The check fails, and the instance receives no traffic.
     #[default]
     Critical,
 }
 
 impl Status {
-    /// As it is written in requests and answers.
+    /// Returns the status as it is written in Consul's API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
@@ -43,52 +43,52 @@ impl Status {
         }
     }
 
-    /// The status with this word.
+    /// Parses a status as it is written in Consul's API.
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.as_str() == word)
     }
 }
 
-/// A machine that services are on.
+/// A machine that services run on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryNode")]
 pub struct Node {
-    /// Without slashes.
+    /// The node's name, which must not contain a slash.
     pub name: String,
-    /// A UUID, if somebody gave it one.
+    /// The node's UUID, if its registration included one.
     #[serde(default)]
     pub id: String,
-    /// An IP address or a host name.
+    /// The node's IP address or host name.
     pub address: String,
-    /// Whose this entry is.
+    /// Whether the node was registered by a client or derived from the cluster.
     #[serde(default)]
     pub origin: Origin,
-    /// Free words about it.
+    /// Arbitrary key-value metadata about the node.
     #[serde(default)]
     pub meta: Labels,
-    /// Further addresses by their use, such as `wan`.
+    /// Additional addresses of the node, keyed by their use, such as `wan`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tagged_addresses: Labels,
 }
 
-/// A further address of a service.
+/// An additional address of a service, such as its WAN address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "DiscoveryTaggedAddress")]
 pub struct TaggedAddress {
     /// An IP address or a host name.
     pub address: String,
-    /// The port.
+    /// The port at this address.
     pub port: u16,
 }
 
-/// How much of the work an instance gets, relative to others.
+/// The share of the traffic that an instance gets, relative to other instances of its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryWeights")]
 pub struct Weights {
-    /// While it is well.
+    /// The weight while the instance's status is `passing`.
     pub passing: u16,
-    /// While it is not quite well.
+    /// The weight while the instance's status is `warning`.
     pub warning: u16,
 }
 
@@ -102,71 +102,74 @@ impl Default for Weights {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryService")]
 pub struct Service {
-    /// The node it is on.
+    /// The name of the node that the instance runs on.
     pub node: String,
-    /// Tells it from others on that node.
+    /// The instance's id, which is unique on its node.
     pub id: String,
-    /// What it is found by; shared by all its instances.
+    /// The name by which clients look up the service. All its instances share it.
     pub name: String,
-    /// An IP address or a host name; empty: the node's.
+    /// The instance's IP address or host name. If it is empty, the node's address is used.
     #[serde(default)]
     pub address: String,
-    /// Where it listens; 0: nowhere in particular.
+    /// The port that the instance listens on, or 0 if unspecified.
     #[serde(default)]
     pub port: u16,
-    /// Words it can be told apart by.
+    /// Tags by which clients can select instances of the service.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// Free words about it.
+    /// Arbitrary key-value metadata about the instance.
     #[serde(default)]
     pub meta: Labels,
-    /// Its part of the work.
+    /// The instance's load-balancing weights.
     #[serde(default)]
     pub weights: Weights,
-    /// Consul's `EnableTagOverride`. Nothing here reverts tags that were changed through the catalog, so it is only reported.
+    /// Consul's `EnableTagOverride`. It is only stored and reported, because Roost never reverts tags that were changed through
+    /// the catalog.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tag_override: bool,
-    /// Further addresses by their use, such as `wan`.
+    /// Additional addresses of the instance, keyed by their use, such as `wan`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tagged_addresses: BTreeMap<String, TaggedAddress>,
-    /// Whose this entry is.
+    /// Whether the instance was registered by a client or derived from the cluster.
     #[serde(default)]
     pub origin: Origin,
 }
 
-/// How an endpoint finds out whether something is well.
+/// The probe that a discovery endpoint runs for a health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryProbe")]
 pub enum Probe {
-    /// A connection can be made to this address and port.
+    /// The check passes if a TCP connection to this address and port succeeds.
     Tcp(String),
-    /// This request is answered well.
+    /// The check passes if this HTTP or gRPC request succeeds.
     Http(Request),
 }
 
-/// An HTTP or gRPC request. gRPC is not a kind of [`Probe`], because endpoints of earlier releases could not read a new kind.
+/// The request of an HTTP or gRPC check. gRPC is not a separate kind of [`Probe`], because endpoints of earlier releases could
+/// not parse a new kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryRequest")]
 pub struct Request {
-    /// Where to, beginning with `http://` or `https://`.
+    /// The URL to request, starting with `http://` or `https://`.
     pub url: String,
-    /// Empty: `GET`.
+    /// The HTTP method. An empty string means `GET`.
     #[serde(default)]
     pub method: String,
-    /// Lines of the request's head, by name.
+    /// The request headers, by name.
     #[serde(default)]
     pub headers: Labels,
-    /// What is sent with it.
+    /// The request body.
     #[serde(default)]
     pub body: String,
-    /// The service that a gRPC check asks about; empty for the whole server. Absent: this is an HTTP check.
+    /// The service name that a gRPC health check queries, or an empty string for the whole server. It is absent for an HTTP
+    /// check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grpc: Option<String>,
     /// How the certificate of an `https://` server is verified.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls: Box<Tls>,
-    /// Redirects are not followed, so they fail the check.
+    /// Whether redirects are left unfollowed, so that they fail the check.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_redirects: bool,
 }
@@ -176,11 +179,11 @@ pub struct Request {
 #[serde(default)]
 #[schemars(rename = "DiscoveryTls")]
 pub struct Tls {
-    /// Every certificate is accepted.
+    /// Whether to accept any certificate without verifying it.
     pub skip_verify: bool,
-    /// The name that is sent and verified; empty for the host of the URL.
+    /// The server name that is sent in the handshake and verified. If it is empty, the host of the URL is used.
     pub server_name: String,
-    /// The trusted CAs in PEM form; empty for the CAs in the endpoint's image.
+    /// The trusted CA certificates in PEM form. If it is empty, the CAs in the endpoint's image are used.
     pub authority: String,
 }
 
@@ -188,165 +191,168 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Something that says whether a node or a service is well.
+/// A health check of a node or of a service instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryCheck")]
 pub struct Check {
-    /// The node it is on.
+    /// The name of the node that the check belongs to.
     pub node: String,
-    /// Tells it from others on that node.
+    /// The check's id, which is unique on its node.
     pub id: String,
-    /// For people.
+    /// The check's display name.
     pub name: String,
-    /// What it said last.
+    /// The check's latest status.
     pub status: Status,
-    /// For people.
+    /// Free-form notes about the check, for display only.
     #[serde(default)]
     pub notes: String,
-    /// Why it says so.
+    /// The output of the check's latest run, which explains its status.
     #[serde(default)]
     pub output: String,
-    /// The id of the service it is about; empty: the node and all that is on it.
+    /// The id of the service instance that is checked. If it is empty, the check applies to the node and all its services.
     #[serde(default)]
     pub service: String,
-    /// What an endpoint tries; absent: somebody else reports.
+    /// The probe that an endpoint runs. If it is absent, a client reports the status instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe: Option<Probe>,
-    /// Milliseconds between two tries.
+    /// The interval between two probes, in milliseconds.
     #[serde(default)]
     pub interval: u64,
-    /// Milliseconds that a try may take.
+    /// The timeout for one probe, in milliseconds.
     #[serde(default)]
     pub timeout: u64,
-    /// Milliseconds after which it is critical when nobody has reported; 0: it waits for ever.
+    /// The time in milliseconds after which the check becomes critical if no status is reported. 0 means that it never expires.
     #[serde(default)]
     pub ttl: u64,
-    /// Good tries in a row before it passes; 0 counts as 1.
+    /// The number of consecutive successful probes before the check passes. 0 counts as 1.
     #[serde(default)]
     pub successes: u32,
-    /// Bad tries in a row before it is critical; 0 counts as 1.
+    /// The number of consecutive failed probes before the check becomes critical. 0 counts as 1.
     #[serde(default)]
     pub failures: u32,
-    /// Bad tries in a row before it is a warning; 0: it goes from passing to critical.
+    /// The number of consecutive failed probes before the status becomes `warning`. With 0, the check goes straight from passing
+    /// to critical.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failures_before_warning: u32,
-    /// Milliseconds of being critical after which its service is withdrawn; 0: never.
+    /// The time in milliseconds that the check may stay critical before its service is deregistered. 0 means never.
     #[serde(default)]
     pub withdraw_after: u64,
-    /// Whose this entry is.
+    /// Whether the check was registered by a client or derived from the cluster.
     #[serde(default)]
     pub origin: Origin,
 }
 
-/// A key with its value.
+/// The value and lock state of one key in the key-value store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryPair")]
 pub struct Pair {
-    /// The value in base64.
+    /// The value, encoded in base64.
     #[serde(default)]
     pub value: String,
-    /// A number that means something to its owner.
+    /// An opaque number that the client stores with the value.
     #[serde(default)]
     pub flags: u64,
-    /// How often it was locked.
+    /// The number of times that the key's lock has been acquired.
     #[serde(default)]
     pub locks: u64,
-    /// The session that holds it.
+    /// The id of the session that holds the key's lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
 }
 
-/// What becomes of the keys a session holds when it ends.
+/// The action taken on a session's locked keys when the session ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryBehavior")]
 pub enum Behavior {
-    /// They are held no more.
+    /// The locks are released, and the keys remain.
     #[default]
     Release,
-    /// They are deleted.
+    /// The locked keys are deleted.
     Delete,
 }
 
-/// A holder of locks, for as long as it is renewed and well.
+/// A client session, which can hold locks on keys for as long as it is renewed and its checks are healthy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoverySession")]
 pub struct Session {
-    /// A UUID that whoever makes it has thought of.
+    /// The session's UUID, which its creator generates.
     pub id: String,
-    /// For people.
+    /// The session's display name.
     #[serde(default)]
     pub name: String,
-    /// It ends with this node.
+    /// The name of the session's node. The session ends when that node is deregistered.
     pub node: String,
-    /// It ends when one of these checks of its node is critical.
+    /// The ids of checks on the session's node. The session ends when one of them becomes critical.
     #[serde(default)]
     pub checks: Vec<String>,
-    /// The TTL in milliseconds. Without a renewal the session expires after twice this time; 0: never.
+    /// The TTL in milliseconds. Without a renewal the session expires after twice this time. 0 means that it never expires.
     #[serde(default)]
     pub ttl: u64,
-    /// Milliseconds during which nobody gets its keys after it has ended badly.
+    /// The time in milliseconds after the session ends during which the keys that it held cannot be locked.
     #[serde(default)]
     pub lock_delay: u64,
-    /// What becomes of its keys.
+    /// Whether the session's locked keys are released or deleted when it ends.
     #[serde(default)]
     pub behavior: Behavior,
 }
 
 impl Session {
-    /// Milliseconds from a renewal to the expiry: twice the TTL, as in Consul.
+    /// Returns the time from a renewal to the session's expiry in milliseconds: twice the TTL, as in Consul.
     ///
-    /// Clients depend on the factor. Patroni asks for half the time that its leader needs to step down.
+    /// Clients depend on this factor. Patroni requests a TTL of half the time that its leader needs to step down.
     pub const fn lifetime(&self) -> u64 {
         self.ttl.saturating_mul(2)
     }
 }
 
-/// Something that was called out.
+/// A user event, as fired through Consul's event API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryFired")]
 pub struct UserEvent {
-    /// A UUID that whoever called has thought of.
+    /// The event's UUID, which its sender generates.
     pub id: String,
-    /// What it is about.
+    /// The name of the event.
     pub name: String,
-    /// Further content in base64.
+    /// The event's payload, encoded in base64.
     #[serde(default)]
     pub payload: String,
-    /// Whom it concerns: an expression over names of nodes.
+    /// A regular expression that selects the nodes that the event is for, by name.
     #[serde(default)]
     pub nodes: String,
-    /// The same over names of services.
+    /// A regular expression that selects the services that the event is for, by name.
     #[serde(default)]
     pub services: String,
-    /// The same over tags.
+    /// A regular expression that selects the services that the event is for, by tag.
     #[serde(default)]
     pub tags: String,
 }
 
-/// Anything that is known, with what kind of thing it is.
+/// One entry of the discovery state, of any kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DiscoveryEntry")]
 pub enum Entry {
-    /// `node/<name>`.
+    /// A node, stored under `node/<name>`.
     Node(Node),
-    /// `service/<node>/<id>`.
+    /// A service instance, stored under `service/<node>/<id>`.
     Service(Service),
-    /// `check/<node>/<id>`.
+    /// A health check, stored under `check/<node>/<id>`.
     Check(Check),
-    /// `kv/<key>`.
+    /// An entry of the key-value store, stored under `kv/<key>`.
     Pair(Pair),
-    /// `session/<id>`.
+    /// A session, stored under `session/<id>`.
     Session(Session),
-    /// `event/<number>`.
+    /// A user event, stored under `event/<number>`.
     Fired(UserEvent),
-    /// `deadline/<of what>`: when something happens by itself, in milliseconds of the cluster's time. Nobody who waits for news is told.
+    /// The time at which a TTL, lock delay or similar timer expires, in milliseconds of the cluster's time. It is stored under
+    /// `deadline/<timer>`, and changing it wakes no blocking query.
     Deadline(u64),
 }
 
 impl Entry {
-    /// The key of what names itself; none of what has its name from elsewhere.
+    /// Returns the entry's key, or `None` for the kinds whose key is not part of their content: key-value entries, events and
+    /// deadlines.
     pub fn key(&self) -> Option<String> {
         match self {
             Self::Node(node) => Some(format!("node/{}", node.name)),
@@ -358,59 +364,59 @@ impl Entry {
     }
 }
 
-/// At which indexes an entry came and was changed.
+/// The state indexes at which an entry was created and last modified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryStamp")]
 pub struct Stamp {
-    /// It came with this index.
+    /// The index at which the entry was created.
     pub created: u64,
-    /// It was changed last with this one.
+    /// The index at which the entry was last modified.
     pub modified: u64,
 }
 
-/// One entry as it is from now on.
+/// A change that writes or deletes one entry of the discovery state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryChange")]
 pub struct Change {
-    /// Its kind, a slash, and which of them.
+    /// The entry's key: its kind, a slash, and its name.
     pub key: String,
-    /// Absent: it is gone.
+    /// The entry's new content. If it is absent, the entry is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<Entry>,
-    /// Absent: it changes now.
+    /// The entry's indexes. If they are absent, the entry gets the index at which the change is applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stamp: Option<Stamp>,
 }
 
 impl Change {
-    /// This entry is so from now on.
+    /// Creates a change that writes `entry` under `key`.
     pub fn put(key: impl Into<String>, entry: Entry) -> Self {
         Self { key: key.into(), entry: Some(entry), stamp: None }
     }
 
-    /// This entry, which names itself, is so from now on.
+    /// Creates a change that writes `entry` under the key from [`Entry::key`].
     pub fn set(entry: Entry) -> Self {
         Self::put(entry.key().unwrap_or_default(), entry)
     }
 
-    /// This entry is gone.
+    /// Creates a change that deletes the entry under `key`.
     pub fn delete(key: impl Into<String>) -> Self {
         Self { key: key.into(), entry: None, stamp: None }
     }
 }
 
-/// Changes that come together: a line of what endpoints follow.
+/// A group of changes that are applied together. It is one line of the stream that replicates the state to endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryBatch")]
 pub struct Batch {
-    /// The state's index with them.
+    /// The state's index after these changes.
     pub index: u64,
-    /// Forget everything first: the whole state begins here.
+    /// Whether this batch starts a full copy of the state, so that the replica must discard what it has.
     #[serde(default)]
     pub begin: bool,
-    /// The state is not whole yet: further parts follow at once.
+    /// Whether the full copy is still incomplete, and further batches follow immediately.
     #[serde(default)]
     pub more: bool,
-    /// In this order.
+    /// The changes, in the order in which they are applied.
     pub changes: Vec<Change>,
 }

@@ -1,9 +1,10 @@
-//! Service discovery as values: who offers what, whether it is well, keys with values, sessions and locks.
+//! The state machine of Consul-compatible service discovery: services, health checks, a key-value store, sessions and locks.
 //!
-//! One [`State`] is true, the manager's. It decides each [`Command`] into [`Change`]s ([`State::decide`]) and applies them; endpoints apply
-//! the same changes to replicas and answer from those. So whatever is asked, over HTTP or DNS, is a function of a value.
+//! The manager holds the authoritative [`State`]. It turns each [`Command`] into [`Change`]s ([`State::decide`]) and applies
+//! them. Discovery endpoints apply the same changes to their replicas and answer from those, so every HTTP or DNS answer is a
+//! pure function of a state.
 //!
-//! *Invariant:* no clock, no randomness, no sockets: the time is told, and who asks for a session names it.
+//! *Invariant:* no clock, no randomness and no sockets. The caller passes in the time, and chooses the id of each new session.
 
 mod command;
 mod decide;

@@ -1,4 +1,4 @@
-//! Building images: what a builder needs of a content store and of the network, and what the agent needs of a builder.
+//! Traits for image builds: what a builder needs from the content store and the network, and what the agent needs from a builder.
 
 use crate::{
     Result,
@@ -7,53 +7,54 @@ use crate::{
 use api::{InstanceId, image::LocalImage};
 use std::{io::Read, net::Ipv4Addr, path::Path, path::PathBuf};
 
-/// Images layer by layer.
+/// Assembles images one layer at a time.
 pub trait Layers: Send + Sync {
-    /// An image of the layers of `below` (a manifest's digest), or of none, and what is in `upper` as one more, also when
-    /// nothing is. Its configuration says nothing yet.
+    /// Creates an image from the layers of `below` (a manifest digest, or `None` for no layers) plus the contents of `upper` as a
+    /// new layer. The layer is added even if `upper` is empty. The new image has an empty configuration.
     fn stack(&self, below: Option<&str>, upper: &Upper, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// An image of the layers of `image` with this configuration (OCI image specification), which names the same layers.
+    /// Creates an image with the layers of `image` and the given OCI image configuration, which must list the same layers.
     fn configure(&self, image: &str, configuration: &[u8], progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// Whether a file is an archive, plain or compressed, by its beginning.
+    /// Returns whether a file is a plain or compressed archive, judging by its first bytes.
     fn is_archive(&self, file: &mut dyn Read) -> bool;
 
-    /// Unpacks an archive, plain or compressed (gzip, bzip2, xz, zstd), into an empty directory: by the confined process, so
-    /// that nothing in it leads outside. `what` is for messages.
+    /// Unpacks a plain or compressed (gzip, bzip2, xz, zstd) archive into an empty directory. A confined process does the work,
+    /// so no entry can escape the directory. `what` names the archive in messages.
     fn unpack(&self, archive: &mut dyn Read, into: &Path, what: &str) -> Result<()>;
 }
 
-/// Networks for programs that need the world and that nobody needs to reach.
+/// Manages network namespaces for build commands, which need outbound access but accept no inbound connections.
 pub trait BuildNetworkDriver: Send + Sync {
-    /// Makes a namespace; with a way out of it if it is to be `connected`. Constant work. Gives its path and its address.
+    /// Creates a network namespace, with outbound access if `connected` is set, and returns its path and address. Takes constant
+    /// time.
     fn open(&self, id: InstanceId, connected: bool) -> Result<BuildNamespace>;
 
-    /// Removes it. Nothing there is fine.
+    /// Removes the namespace. Succeeds if it does not exist.
     fn close(&self, id: InstanceId) -> Result<()>;
 
-    /// Removes all there are.
+    /// Removes all build namespaces.
     fn close_all(&self) -> Result<()>;
 }
 
-/// A network namespace.
+/// The network namespace of a build command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BuildNamespace {
-    /// Where it is held.
+    /// The path at which the namespace is mounted.
     pub path: PathBuf,
-    /// Its own address.
+    /// The build command's address inside the namespace.
     pub address: Ipv4Addr,
-    /// The server's, as seen from there.
+    /// The server's address as seen from inside the namespace.
     pub server: Ipv4Addr,
 }
 
-/// Whoever asked has gone, or the server ends: nothing has to be finished.
+/// Returns true once a build should be abandoned, because the client has disconnected or the server is shutting down.
 pub type IsCancelled<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 
 /// Builds images.
 pub trait Builder: Send + Sync {
-    /// Builds what the archive asks for ([`api::build`]). Images of the cluster that are not here come from `source`. A build
-    /// that fails leaves nothing but what the cache keeps.
+    /// Runs the build that the archive describes (see [`api::build`]). Cluster images that are missing locally are fetched from
+    /// `source`. A failed build leaves nothing behind except cache entries.
     fn build(
         &self,
         archive: &mut (dyn Read + Send),
@@ -62,10 +63,11 @@ pub trait Builder: Send + Sync {
         is_cancelled: IsCancelled<'_>,
     ) -> api::Result<LocalImage>;
 
-    /// Copies the directory that these layers, lowest first, have at a path into an empty one: what is in it, and what it is like
-    /// itself (owner, permissions, attributes, time). Links on the way lead within the layers. Nothing where there is no directory.
+    /// Copies the directory at `path` in `layers` (lowest first) into the empty directory `into`, including its own owner,
+    /// permissions, attributes and times. Symbolic links in the path are resolved within the layers. Does nothing if `path` is
+    /// not a directory.
     fn copy_out(&self, layers: &[PathBuf], path: &str, into: &Path) -> Result<()>;
 
-    /// Forgets what earlier builds left for later ones. Gives the bytes that went.
+    /// Clears the build cache and returns the number of bytes freed.
     fn prune(&self) -> Result<u64>;
 }

@@ -1,6 +1,6 @@
-//! What every implementation of a driver's trait must do, as functions that implementations call in their tests.
+//! Conformance suites for the driver traits. Every implementation calls these functions from its tests.
 //!
-//! An error says which promise was broken.
+//! An error names the part of the contract that was violated.
 
 use crate::{
     Images, Network, Runtime,
@@ -13,7 +13,7 @@ use api::{
     primitives::quantity::Span,
 };
 
-/// Whether the suite passed, or the promise that was broken.
+/// The result of a suite. An error describes the violated contract.
 pub type Verdict = Result<(), String>;
 
 fn require(holds: bool, what: &str) -> Verdict {
@@ -24,7 +24,8 @@ fn require_ok<T>(result: crate::Result<T>, what: &str) -> Result<T, String> {
     result.map_err(|error| format!("{what}: {error}"))
 }
 
-/// A pod is made, kept, frozen, stopped, started again with its own files, and removed. `pod` must run until it is stopped.
+/// Checks that a pod can be prepared, started, frozen, stopped, restarted and removed. `pod` must keep running until it is
+/// stopped.
 pub fn runtime(runtime: &dyn Runtime, pod: &PodRun) -> Verdict {
     let find = || require_ok(runtime.observe(), "observe").map(|all| all.into_iter().find(|status| status.id == pod.id));
     require(find()?.is_none(), "a pod that was never made is not observed")?;
@@ -51,7 +52,7 @@ pub fn runtime(runtime: &dyn Runtime, pod: &PodRun) -> Verdict {
     require(find()?.is_none(), "what is removed is gone")
 }
 
-/// A dataplane and a link are made, found as they are, and removed.
+/// Checks that a dataplane and a pod link can be applied repeatedly, and that the link can be removed.
 pub fn network(network: &dyn Network, dataplane: &Dataplane, link: &PodLink) -> Verdict {
     let links =
         || require_ok(network.observe_pods(), "observe_pods").map(|ids| ids.into_iter().filter(|id| *id == link.id).count());
@@ -69,8 +70,8 @@ pub fn network(network: &dyn Network, dataplane: &Dataplane, link: &PodLink) -> 
     require(links()? == 0, "what is removed is gone")
 }
 
-/// An image is made of one that is here and of what a container changed: found, always the same, whole, and with its base
-/// untouched. `upper` holds something; `base` has no label of ours.
+/// Checks that committing a writable layer creates a complete, reproducible image and leaves the base image unchanged. `upper`
+/// must not be empty, and `base` must have no Roost labels.
 pub fn commit(images: &dyn Images, base: &str, upper: &Upper) -> Verdict {
     let labelled =
         |name: &str| ConfigChange { labels: [(COMMIT_LABEL.to_owned(), name.to_owned())].into(), ..Default::default() };

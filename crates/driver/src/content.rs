@@ -1,4 +1,4 @@
-//! A content store as registries see it: uploads that come in pieces, and manifests of whatever kind.
+//! The content store's interface for registries: chunked uploads, and manifests of any media type.
 
 use crate::{Result, image::Progress};
 use api::{
@@ -10,60 +10,62 @@ use api::{
 };
 use std::io::{Read, Write};
 
-/// Blobs on their way in. An upload outlives connections and processes; one that nobody touches for an hour goes.
+/// Manages blob uploads. An upload survives reconnects and process restarts, and expires after an hour of inactivity.
 pub trait Uploads: Send + Sync {
-    /// Begins one; gives its name.
+    /// Starts an upload and returns its id.
     fn begin(&self) -> Result<String, OciError>;
 
-    /// Bytes of it that have come.
+    /// Returns the number of bytes received so far.
     fn received(&self, upload: &str) -> Result<u64, OciError>;
 
-    /// Takes more. `at` is where it must begin, if whoever sends it says so. What came before a reader fails stays. Gives the
-    /// bytes that have come in all.
+    /// Appends a chunk and returns the total number of bytes received. If `at` is given, the chunk must start at that offset.
+    /// Bytes that were read before the reader failed are kept.
     fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, OciError>;
 
-    /// It is whole, and is content if it has this digest; else it is gone. Content that no manifest needs stays for an hour.
+    /// Completes an upload. The data is stored as a blob if it matches `digest`, and is discarded otherwise. A blob that no
+    /// manifest references is kept for an hour.
     fn finish(&self, upload: &str, digest: &str) -> Result<(), OciError>;
 
-    /// Forgets those that have come to nothing. Called now and then.
+    /// Removes abandoned uploads. Called periodically.
     fn expire(&self) {}
 
-    /// Forgets it.
+    /// Cancels an upload and discards its data.
     fn cancel(&self, upload: &str) -> Result<(), OciError>;
 }
 
-/// Manifests that are kept as they came, and the ways out.
+/// Stores manifests byte for byte, and exports images.
 pub trait Content: Uploads + Registries {
-    /// Keeps a manifest or index, and what it names, which must be here.
+    /// Stores a manifest or index and protects the blobs that it references, which must already be present.
     fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError>;
 
-    /// Digests of all that is kept so.
+    /// Returns the digests of all content stored with [`Content::hold`].
     fn held(&self) -> Vec<String>;
 
-    /// Bytes of a blob, if it is here; who asks has an hour to make use of it.
+    /// Returns the size of a blob in bytes if it is present, and protects the blob from removal for an hour.
     fn size(&self, digest: &str) -> Option<u64>;
 
     /// Removes a blob, unless a manifest needs it.
     fn discard(&self, digest: &str) -> Result<(), OciError>;
 
-    /// By which steps an image was made, the last one first.
+    /// Returns the steps that built an image, newest first.
     fn history(&self, digest: &str) -> Result<Vec<HistoryEntry>>;
 
-    /// Writes an image as an archive that names it `name`.
+    /// Writes an image to an archive, tagged as `name`.
     fn export(&self, digest: &str, name: &str, format: ArchiveFormat, to: &mut dyn Write) -> Result<()>;
 }
 
-/// What is spoken with registries elsewhere, beside pulls.
+/// Operations on external registries other than pulling.
 pub trait Registries: Send + Sync {
-    /// Asks a registry whether it takes a login. An error says why not.
+    /// Checks credentials against a registry. The error explains a rejection.
     fn login(&self, request: &LoginRequest) -> Result<()>;
 
-    /// Pushes an image to a registry. Gives the digest it has there.
+    /// Pushes an image to a registry and returns its digest there.
     fn push(&self, request: &PushRequest, progress: Progress<'_>) -> Result<String>;
 
-    /// Tags that a registry has in an image's repository.
+    /// Lists the tags of an image's repository in a registry.
     fn tags(&self, request: &PullRequest) -> Result<Vec<String>>;
 
-    /// The digest of the manifest that a pull would bring. None if the tag still leads to `known`, an index or a manifest.
+    /// Returns the digest of the manifest that a pull would fetch, or `None` if the tag still points to `known` (an index or a
+    /// manifest).
     fn changed(&self, request: &PullRequest, known: &str) -> Result<Option<String>>;
 }

@@ -1,44 +1,44 @@
-//! What the kernel has counted for one container.
+//! Per-container resource counters from the kernel.
 
 use crate::Result;
 use api::{InstanceId, Name};
 use std::time::Duration;
 
-/// The figures of a container's cgroup. Counters begin at its start; sizes are bytes.
+/// The statistics of a container's cgroup. Counters start at zero when the container starts, and sizes are in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// Processor time.
+    /// Total CPU time.
     pub cpu: Duration,
-    /// The part of it in user mode.
+    /// CPU time spent in user mode.
     pub user: Duration,
-    /// The part of it in the kernel.
+    /// CPU time spent in the kernel.
     pub system: Duration,
-    /// Periods of its quota in which it ran.
+    /// The number of CPU quota periods in which the container ran.
     pub periods: u64,
-    /// Those in which it used up the quota.
+    /// The number of periods in which the container used up its CPU quota.
     pub throttled_periods: u64,
-    /// Time that it was held back.
+    /// The total time for which the container was throttled.
     pub throttled: Duration,
-    /// All memory that is charged to it.
+    /// All memory charged to the container.
     pub memory: u64,
-    /// The same without inactive page cache.
+    /// The memory charged to the container, excluding inactive page cache.
     pub working_set: u64,
     /// Anonymous memory.
     pub rss: u64,
     /// Page cache.
     pub cache: u64,
-    /// Processes killed for want of memory.
+    /// The number of processes killed by the OOM killer.
     pub oom_kills: u64,
-    /// Threads.
+    /// The current number of threads.
     pub threads: u64,
-    /// Read from block devices.
+    /// Bytes read from block devices.
     pub read: u64,
-    /// Written to block devices.
+    /// Bytes written to block devices.
     pub written: u64,
 }
 
-/// Reads those figures.
+/// Reads a container's cgroup statistics.
 pub trait Meter {
-    /// Fails when the container does not run.
+    /// Returns the current statistics. Fails if the container is not running.
     fn reading(&self, id: InstanceId, container: &Name) -> Result<Reading>;
 }

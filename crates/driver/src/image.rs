@@ -1,4 +1,4 @@
-//! Content of images on one server.
+//! Traits for the image content store of one server.
 
 use crate::Result;
 use api::{
@@ -8,99 +8,103 @@ use api::{
 };
 use std::{io::Read, path::PathBuf};
 
-/// Gets one blob of an image from somewhere: another server, usually. The reader's content is verified by who reads it.
+/// Fetches blobs of an image, usually from another server. The caller must verify the content that it reads.
 pub trait BlobSource: Send + Sync {
-    /// Opens it. Who has `image` (a manifest's digest) has it. An error says who was asked and what they said.
+    /// Opens the blob `digest` from a server that has `image` (a manifest digest). An error lists the servers that were tried and
+    /// their responses.
     fn open(&self, image: &str, digest: &str) -> Result<Box<dyn Read + Send>>;
 }
 
-/// Where progress goes.
+/// A callback that receives progress updates.
 pub type Progress<'a> = &'a (dyn Fn(ImageProgress) + Send + Sync);
 
-/// What a container has changed: the writable layer of its overlay.
+/// A container's writable layer: the upper directory of its overlay file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upper {
-    /// The directory.
     pub path: PathBuf,
-    /// Users and groups in it are shifted, for root inside is another user outside.
+    /// The id range by which file owners are shifted, if the container runs in a user namespace.
     pub ids: Option<IdRange>,
 }
 
-/// Users and groups outside that are `0..count` inside.
+/// The host user and group ids that map to `0..count` inside a user namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdRange {
-    /// Who root inside is.
+    /// The host id of the container's root user.
     pub first: u32,
-    /// So many.
+    /// The number of mapped ids.
     pub count: u32,
 }
 
-/// Content that is out of sight and still on the disk. What is dropped is removed as well.
+/// Pruned content that is no longer visible in the store but is still on disk. Dropping the value also deletes the content.
 pub struct PrunedContent(Box<dyn FnOnce() -> Result<u64> + Send>);
 
 impl PrunedContent {
-    /// `remove` says how many bytes went.
+    /// Wraps a closure that deletes the content and returns the number of bytes freed.
     pub fn new(remove: impl FnOnce() -> Result<u64> + Send + 'static) -> Self {
         Self(Box::new(remove))
     }
 
-    /// Takes it off the disk, for as long as the disk needs; others may bring images meanwhile. Says how many bytes went.
+    /// Deletes the content from disk and returns the number of bytes freed. This may be slow, but images can be added in the
+    /// meantime.
     pub fn discard(self) -> Result<u64> {
         (self.0)()
     }
 }
 
-/// An image of an archive.
+/// An image that was loaded from an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadedImage {
-    /// What the archive calls it, in full: `web:1.2`.
+    /// The image's full names in the archive, such as `web:1.2`.
     pub names: Vec<String>,
-    /// It is here now.
+    /// The image as it is now stored locally.
     pub image: LocalImage,
 }
 
-/// Makes images of what is here. Apart from [`Images`] by who calls it: commits and builds.
+/// Creates images from containers' writable layers. This is separate from [`Images`] because only commits and builds use it.
 pub trait Commit: Send + Sync {
-    /// Makes a new image of the image `base` (a manifest's digest), which is here, and what a container on it changed, as
-    /// one more layer. Nothing changed (`None`, or an empty directory): an image of the same layers. Nobody should write
-    /// to `upper` meanwhile; what comes and goes under way is taken as it is met, and nothing breaks.
+    /// Creates an image from the local image `base` (a manifest digest), with a container's writable layer on top. If `upper` is
+    /// `None` or empty, the new image has the same layers as `base`. `upper` should not be written to during the call. If it is,
+    /// the call still succeeds and takes each file in the state in which it finds it.
     fn commit(&self, base: &str, upper: Option<&Upper>, change: &ConfigChange, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// What a container on `base`, which is here, changed of its files, without those that are `ours`: absolute paths of what is
-    /// mounted there, or written by Roost.
+    /// Lists the files that a container changed relative to the local image `base`. The absolute paths in `ours` are excluded:
+    /// they are mount points or files written by Roost.
     fn changes(&self, base: &str, upper: &Upper, ours: &[PathBuf]) -> Result<Vec<FileChange>>;
 }
 
-/// Takes in what people bring as files. Apart from [`Images`] by who calls it.
+/// Imports images from archive files that users upload. This is separate from [`Images`] because it has different callers.
 pub trait Archives: Send + Sync {
-    /// Takes in an archive: OCI layout, docker archive or root file system, each as tar, plain or compressed by gzip or zstd.
-    /// `name` is only for messages. A root file system becomes an image of one layer. An archive of several images is refused.
+    /// Imports an OCI layout, a Docker archive or a root file system. Each is a tar file, plain or compressed with gzip or zstd.
+    /// A root file system becomes a single-layer image. An archive with several images is rejected. `name` is only used in
+    /// messages.
     fn import(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// The same with all images of an archive. An image that has no name there is called `name`.
+    /// Imports all images in an archive. An image that has no name in the archive is given `name`.
     fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>>;
 }
 
-/// A server's content store. Everything in it is addressed by digest and verified on its way in.
+/// A server's content store. All content is addressed by digest and verified before it is stored.
 ///
-/// A failed or interrupted call leaves nothing that is visible: content appears by rename, complete.
+/// A failed or interrupted call leaves nothing visible, because content is renamed into place once it is complete.
 pub trait Images: Commit + Archives {
-    /// Manifests whose content is here, complete and unpacked.
+    /// Lists the images that are complete and unpacked on this server.
     fn list(&self) -> Result<Vec<LocalImage>>;
 
-    /// The image, if it is here.
+    /// Returns the image if it is stored on this server.
     fn find(&self, digest: &str) -> Result<Option<LocalImage>>;
 
-    /// Makes it be here: what is missing comes from `source`. Two calls at once for the same digest do the work once.
+    /// Ensures that the image is stored locally, fetching missing blobs from `source`. Concurrent calls for the same digest do
+    /// the work once.
     fn ensure(&self, digest: &str, source: &dyn BlobSource, progress: Progress<'_>) -> Result<LocalImage>;
 
     /// Pulls from a registry.
     fn pull(&self, request: &PullRequest, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// Makes a base system from the distribution's packages, with this machine's own package sources.
+    /// Creates a base system image from a distribution's packages, using this machine's package sources.
     fn bootstrap(&self, request: &BootstrapRequest, progress: Progress<'_>) -> Result<LocalImage>;
 
-    /// Takes manifests that are not in `keep`, and content that no manifest left needs, out of sight.
+    /// Removes manifests that are not in `keep`, and blobs that no remaining manifest references, from the store. The files stay
+    /// on disk until the result is discarded or dropped.
     fn prune(&self, keep: &[String]) -> Result<PrunedContent>;
 
     /// Opens a blob for another server: manifest, configuration or compressed layer.

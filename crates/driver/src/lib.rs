@@ -1,10 +1,10 @@
-//! Verbs a server can do, as small traits; a fake for each that can be told to fail; one suite for each.
+//! Traits for the operations that a server can perform, with a fault-injecting fake and a conformance suite for each.
 //!
-//! Traits here have two implementations or more, or the agent could not be tested without them. Their methods block:
-//! containers, links and layers are made by system calls, and the agent runs each on a thread of a bounded pool. Each
-//! `ensure` may be called any number of times: it makes true what is not.
+//! A trait belongs here if it has at least two implementations, or if the agent could not be tested without it. The methods
+//! block, because containers, links and layers are created by system calls; the agent runs each call on a bounded thread pool.
+//! Every `ensure` method is idempotent.
 //!
-//! *Invariant:* knows nothing of stores, sockets or plans.
+//! *Invariant:* this crate does not depend on stores, sockets or plans.
 
 pub mod build;
 pub mod conformance;
@@ -23,28 +23,28 @@ pub use image::{Archives, Commit, Images};
 pub use network::{LinkKeys, Network, Ports, Reach};
 pub use runtime::Runtime;
 
-/// An error of a driver: a sentence, and whether trying again may help.
+/// A driver error: a message, and whether a retry may succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct DriverError {
     /// One sentence in lower case, causes included.
     pub message: String,
-    /// The same call may work later without anything else being changed.
+    /// Whether the same call may succeed later without any other change.
     pub retryable: bool,
-    /// What a shell would say of a program that could not be started: 127, it is not there; 126, it cannot be executed.
+    /// The shell's exit code for a program that could not be started: 127 if it was not found, 126 if it is not executable.
     pub exit_code: Option<i32>,
 }
 
 impl DriverError {
-    /// Trying again may help.
+    /// Creates an error after which a retry may succeed.
     pub fn retryable(message: impl Into<String>) -> Self {
         Self { message: message.into(), retryable: true, exit_code: None }
     }
-    /// Trying again will not help.
+    /// Creates an error that a retry will not fix.
     pub fn fatal(message: impl Into<String>) -> Self {
         Self { message: message.into(), retryable: false, exit_code: None }
     }
 }
 
-/// Shorthand.
+/// The result of a driver call.
 pub type Result<T, E = DriverError> = std::result::Result<T, E>;

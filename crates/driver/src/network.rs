@@ -1,4 +1,4 @@
-//! The kernel's network.
+//! Traits for the server's kernel networking, host ports and WireGuard keys.
 
 use crate::Result;
 use api::{
@@ -14,63 +14,66 @@ use api::{
 };
 use std::{collections::BTreeSet, path::PathBuf};
 
-/// The server's own network namespace, as whoever is started in it sees it.
+/// The network namespace path for pods that use the server's own network.
 pub const OWN_NAMESPACE: &str = "/proc/self/ns/net";
 
-/// Makes one server's network equal to a value.
+/// Applies a desired network state to the server's kernel.
 pub trait Network: Send + Sync {
-    /// Makes bridge, tunnel, neighbours, routes and rules equal to the value: one transaction for rules, and only what
-    /// differs elsewhere. Touches nothing that does not bear our name.
+    /// Makes the bridge, tunnel, neighbour entries, routes and firewall rules match `dataplane`. Rules are replaced in one
+    /// transaction; for everything else only the differences are applied. Objects that do not belong to Roost are not touched.
     fn ensure(&self, dataplane: &Dataplane) -> Result<()>;
 
-    /// Makes a pod's namespace and link, or finds them as they should be. Constant work, whatever else is there. One without a network has
-    /// a namespace and no link, one in the server's network has neither, and gets [`OWN_NAMESPACE`].
+    /// Ensures that a pod's network namespace and link exist, and returns the namespace's path. The cost does not depend on the
+    /// number of pods. A pod without a network gets a namespace but no link. A pod in the host network gets neither, and the
+    /// result is [`OWN_NAMESPACE`].
     fn ensure_pod(&self, link: &PodLink) -> Result<PathBuf>;
 
-    /// Removes a pod's namespace and link. Nothing there is fine.
+    /// Removes a pod's namespace and link. Succeeds if they do not exist.
     fn remove_pod(&self, id: InstanceId) -> Result<()>;
 
-    /// Pods that have a namespace or link here.
+    /// Lists the pods that have a namespace or link on this server.
     fn observe_pods(&self) -> Result<Vec<InstanceId>>;
 
-    /// TCP connections to the pod that are established, from its own namespace: what a drain waits for.
+    /// Counts the established TCP connections to the pod, in the pod's own namespace. A drain waits for this count to reach zero.
     fn connections(&self, id: InstanceId) -> Result<u32>;
 
-    /// Bytes received and sent by the pod.
+    /// Returns the bytes received and sent by the pod.
     fn traffic(&self, id: InstanceId) -> Result<(u64, u64)>;
 
-    /// What outside our rules keeps pods from being reached, a sentence each: another table that drops forwarded packets.
+    /// Describes conditions outside Roost's rules that make pods unreachable, one sentence each. An example is another firewall
+    /// table that drops forwarded packets.
     fn problems(&self) -> Vec<String>;
 
-    /// Removes everything of ours.
+    /// Removes all network state that Roost created.
     fn clear(&self) -> Result<()>;
 }
 
-/// Ports of the server itself, which its programs and what is published share.
+/// Manages the server's host ports, which published ports share with the server's other programs.
 pub trait Ports: Send + Sync {
-    /// Keeps these ports from the server's programs, and lets go of all others. Says which of them somebody has already: where one is
-    /// led to pods, its program would hear nothing any more.
+    /// Reserves the `wanted` ports so that other programs cannot bind them, and releases all other reservations. Returns the
+    /// wanted ports that a program already uses: forwarding such a port to pods would cut that program off.
     fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort>;
 
-    /// Every port that a program of the server has now.
+    /// Lists every port that a program on the server is currently using.
     fn held(&self) -> Vec<HeldPort>;
 
-    /// Counts the TCP connections to the ports that a process or its descendants listen on. A pod in the server's network drains by it.
+    /// Counts the TCP connections to the ports that a process or its descendants listen on. This is used to drain a pod in the
+    /// host network.
     fn connections(&self, pid: u32) -> u32;
 }
 
-/// Finds out whether packets arrive.
+/// Tests network reachability.
 pub trait Reach: Send + Sync {
-    /// Tries it, for two seconds at most.
+    /// Runs one reachability test, for at most two seconds.
     fn attempt(&self, attempt: &ConnectivityProbe) -> Outcome;
 }
 
-/// The server's WireGuard keys. Private keys stay behind this trait.
+/// Manages the server's WireGuard keys. Private keys are never exposed through this trait.
 pub trait LinkKeys: Send + Sync {
-    /// The public key in use. The pair is made if there is none.
+    /// Returns the public key in use, generating a key pair if there is none.
     fn current(&self) -> Result<PublicKey>;
 
-    /// Does this server's part of a rotation, however often it is called: makes the new key, and switches to it once it is accepted. The
-    /// interface has the key after the next [`Network::ensure`].
+    /// Performs this server's part of a key rotation: generates the new key, and switches to it once it has been accepted. The
+    /// call is idempotent. The interface uses the key after the next [`Network::ensure`].
     fn rotate(&self, rotation: &Rotation) -> Result<OwnKeys>;
 }

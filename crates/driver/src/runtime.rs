@@ -1,4 +1,4 @@
-//! Running pods.
+//! The container runtime traits, and the types that describe a pod to run.
 
 use crate::{DriverError, Result, image::Upper};
 use api::{
@@ -18,161 +18,162 @@ use std::{
     path::PathBuf,
 };
 
-/// Everything needed to run one pod, nothing left to choose: computed purely by the agent from template, image and links.
+/// The fully resolved description of a pod to run. The agent computes it from the template, images and network links, without
+/// side effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodRun {
-    /// Whose.
     pub id: InstanceId,
     /// Files that each hold a deadline in milliseconds of the boot clock. The pod is killed when one of them passes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<PathBuf>,
-    /// Host name inside.
+    /// The pod's host name.
     pub hostname: String,
-    /// Network namespace to run in, made by [`crate::Network`].
+    /// The network namespace to run in, created by [`crate::Network`].
     pub netns: PathBuf,
-    /// Its address, for `/etc/hosts`.
+    /// The pod's address, for `/etc/hosts`.
     pub address: Ipv4Addr,
     /// Content of `/etc/resolv.conf`.
     pub resolv_conf: String,
-    /// Further lines of `/etc/hosts`: a name and where it leads.
+    /// Extra `/etc/hosts` entries, as host name and address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hosts: Vec<(String, IpAddr)>,
-    /// Namespaces of the server that it is in.
+    /// The host namespaces that the pod shares.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared: HostNamespaces,
-    /// One or more, all of the same kind.
+    /// The pod's containers: at least one, all of the same kind.
     pub containers: Vec<ContainerRun>,
 }
 
 /// One container of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerRun {
-    /// Unique in the pod.
+    /// The container's name, unique within the pod.
     pub name: Name,
-    /// Application or system.
+    /// Whether this is an application container or a system container.
     pub kind: ContainerKind,
     /// Unpacked layers, lowest first, read-only. At least one.
     pub layers: Vec<PathBuf>,
     /// Program and arguments.
     pub argv: Vec<String>,
-    /// Whole environment, `KEY=value`.
+    /// The complete environment, as `KEY=value` entries.
     pub env: Vec<String>,
-    /// As the image or template says: `""`, `1000`, `www-data`, `1000:1000`. Names are looked up in the container's files.
+    /// The user from the image or template, such as `""`, `1000`, `www-data` or `1000:1000`. Names are resolved in the
+    /// container's own files.
     pub user: String,
-    /// Working directory; made if absent.
+    /// The working directory, which is created if it does not exist.
     pub workdir: String,
     /// Host directories mounted inside, in order.
     pub mounts: Vec<MountRun>,
-    /// Directories that the image declares to hold data (`VOLUME`): they are there, and can be written to, whatever else cannot.
+    /// The directories that the image declares with `VOLUME`. They always exist and are writable, even on a read-only root file
+    /// system.
     #[serde(default)]
     pub volumes: Vec<String>,
-    /// Enforced by cgroups.
+    /// Resource limits, enforced by cgroups.
     pub limits: Limits,
-    /// Signal that asks it to stop, by number.
+    /// The number of the signal that asks the container to stop.
     pub stop_signal: i32,
-    /// Root inside is an unprivileged user outside.
+    /// Whether root in the container maps to an unprivileged user on the host.
     pub user_namespace: bool,
-    /// Root file system is read-only.
+    /// Whether the root file system is read-only.
     pub read_only: bool,
-    /// A terminal instead of pipes.
+    /// Whether the container gets a terminal instead of pipes.
     pub terminal: bool,
-    /// Columns and rows of the terminal until somebody says another size.
+    /// The terminal's initial size in columns and rows.
     #[serde(default)]
     pub size: Option<(u16, u16)>,
-    /// Standard input is a pipe that stays open, whoever comes and goes.
+    /// Whether standard input is a pipe that stays open while clients attach and detach.
     #[serde(default)]
     pub stdin: bool,
-    /// Somebody is about to come for all it says: its output is not read before they have, within limits.
+    /// Whether a client is about to attach and needs the complete output. If so, reading the output is delayed, within limits,
+    /// until the client has attached.
     #[serde(default)]
     pub awaited: bool,
-    /// It runs to its end before the next, and after the last of its kind all others start. Never the first of the pod.
+    /// Whether this is an init container. Init containers run to completion one after another, and then all other containers
+    /// start. The pod's first container is never one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub init_container: bool,
-    /// Others of the pod that have to be there before it begins.
+    /// The containers of the same pod that this container waits for before it starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub after: Vec<StartDependency>,
-    /// What it may do beyond its own walls.
+    /// The container's privileges beyond the default isolation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rights: Privileges,
-    /// How the kernel treats its programs.
+    /// Kernel settings for the container's processes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Tuning,
-    /// What is kept of what it says.
+    /// How the container's output is logged.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
-    /// Fields of its entries in the server's journal. Empty: it has none there.
+    /// The fields of the container's entries in the server's journal. If empty, the container does not log to the journal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub journal: Vec<(String, String)>,
-    /// For system containers.
+    /// Settings that only apply to system containers.
     #[serde(default)]
     pub system: SystemRules,
 }
 
-/// Nothing was said: left out of what is written at each start.
+/// Returns whether a value is the default. Such fields are omitted from the record that is written at each start.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Whether these words start a whole system: its console is a terminal, and it ends when it is shut down.
+/// Returns whether `argv` starts an init system. Such a container has a terminal as its console and is stopped by a shutdown.
 pub fn is_init(argv: &[String]) -> bool {
     let name = argv.first().and_then(|program| program.rsplit('/').next());
     matches!(name, Some("init" | "systemd" | "linuxrc" | "openrc-init" | "runit-init"))
 }
 
-/// A host directory or file inside a container.
+/// A host directory or file that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountRun {
-    /// On the host.
+    /// The path on the host.
     pub source: PathBuf,
     /// Only this path inside the source is mounted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subpath: Option<PathBuf>,
-    /// In the container, absolute.
+    /// The absolute path in the container.
     pub target: String,
-    /// Cannot be written.
     pub read_only: bool,
 }
 
-/// What the runtime sees of a pod.
+/// The status of a pod as observed by the runtime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodStatus {
-    /// Whose.
     pub id: InstanceId,
-    /// Where it stands.
     pub state: PodState,
-    /// Where each container stands in the pod's order, while it runs.
+    /// Each container's progress in the pod's start order, while the pod runs.
     pub turns: BTreeMap<Name, StartState>,
-    /// Main process of the first container in the server's numbering, while it runs.
+    /// The host pid of the first container's main process, while it runs.
     pub pid: Option<u32>,
-    /// When the current or last run began.
+    /// When the current or last run started.
     pub started: Option<Timestamp>,
     /// Exit code of the first container's last run; 128 + signal number when killed by one.
     pub exit_code: Option<i32>,
-    /// A sentence: killed for want of memory, could not be started because….
+    /// An explanation of the state, such as an OOM kill or the reason why the pod could not start.
     pub message: Option<String>,
 }
 
 impl PodStatus {
-    /// Whether a container has begun. One of which nothing is said began with the pod.
+    /// Returns whether a container has started. A container without an entry in `turns` started together with the pod.
     pub fn has_started(&self, container: &Name) -> bool {
         self.turns.get(container).is_none_or(StartState::has_started)
     }
 
-    /// Whether all have.
+    /// Returns whether all containers of the pod have started.
     pub fn all_started(&self) -> bool {
         self.turns.values().all(StartState::has_started)
     }
 }
 
-/// Where a container stands in the order of its pod.
+/// A container's progress in the start order of its pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StartState {
-    /// It waits for another.
+    /// The container is waiting for another container.
     After(StartDependency),
-    /// It begins now.
+    /// The container is being started.
     Next,
-    /// It has begun, then.
+    /// The container started at this time.
     Begun(Timestamp),
 }
 
@@ -182,15 +183,15 @@ impl StartState {
     }
 }
 
-/// Where a pod stands in the runtime.
+/// The state of a pod in the runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PodState {
-    /// Its programs run.
+    /// The pod's processes are running.
     Running,
-    /// Held still.
+    /// The pod's processes are paused by the cgroup freezer.
     Frozen,
-    /// Not running; files kept.
+    /// The pod is not running, but its files are kept.
     Stopped,
 }
 
@@ -202,19 +203,19 @@ pub struct ExecHandle {
     pub stdout: Option<File>,
     /// Read end of standard error; None with a terminal.
     pub stderr: Option<File>,
-    /// Leads to who looks after the command. Its exit code comes from there, last, as a big-endian i32: 128 + signal number when a signal
-    /// ended it. Each byte that goes there is the number of a signal for it, [`ALONE`] or [`LET_GO`]. Closed before the exit code has come, it
-    /// ends the command and all that it has started, unless that was let go.
+    /// The socket to the exec monitor. The last thing received is the exit code as a big-endian `i32` (128 + the signal number if
+    /// a signal ended the command). Each byte sent is a signal number for the command, [`KILL_LEFTOVERS`] or [`DETACH`]. Closing
+    /// the socket before the exit code arrives kills the command and its descendants, unless [`DETACH`] was sent.
     pub control: UnixStream,
 }
 
-/// Sent to who looks after a command: what it has started and left running ends with it.
+/// A control byte for the exec monitor: when the command exits, kill any processes that it left running.
 pub const KILL_LEFTOVERS: u8 = 0;
-/// Sent to who looks after a command: when nobody is there any more, it goes on.
+/// A control byte for the exec monitor: keep the command running after the control socket is closed.
 pub const DETACH: u8 = 255;
 
 impl ExecHandle {
-    /// Blocks until the command has ended: its exit code.
+    /// Blocks until the command exits, and returns its exit code.
     pub fn wait(&mut self) -> Result<i32> {
         let mut code = [0; 4];
         let received = self.control.read_exact(&mut code);
@@ -222,129 +223,137 @@ impl ExecHandle {
     }
 }
 
-/// The sentence about a command whose control was closed from the other side.
+/// The error message for an exec monitor that closed the control socket without sending an exit code.
 pub const EXEC_MONITOR_GONE: &str = "the process that looked after the command is gone, and how the command ended is not known";
 
-/// Where and what a runtime can.
+/// Describes a runtime and whether it is available on this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeInfo {
     /// `oci` or `lxc`.
     pub name: String,
-    /// Kind of containers it runs.
+    /// The kind of container that the runtime runs.
     pub kind: ContainerKind,
-    /// `v1`, `v2` or `hybrid`.
+    /// The cgroup layout: `v1`, `v2` or `hybrid`.
     pub cgroups: String,
-    /// None: it works here. Else why not, in words.
+    /// The reason why the runtime does not work on this server, or `None` if it works.
     pub unavailable: Option<String>,
 }
 
-/// Called from any thread when something about a pod has changed: look at it again.
+/// A callback, invoked from any thread, that reports that a pod has changed and should be observed again.
 pub type PodChanged = Box<dyn Fn(InstanceId) + Send + Sync>;
 
-/// Runs pods of one kind. A pod outlives the process that started it; a new process finds all of them again by `observe`.
+/// Runs pods of one container kind. A pod outlives the process that started it, and a new process finds all pods again with
+/// `observe`.
 pub trait Runtime: Adjust + Send + Sync {
-    /// Where and what it can.
+    /// Returns the runtime's description and availability.
     fn info(&self) -> RuntimeInfo;
 
-    /// Every pod of this runtime on the server, running or stopped, from what is really there. Adopts what a former
-    /// process started. `changed` (set once, at start) is called whenever a pod ends, is found ended, or one of its containers begins after others.
+    /// Returns the actual status of every pod of this runtime, running or stopped, and adopts pods that a previous process
+    /// started. Afterwards the [`PodChanged`] callback (set once, at start-up) is invoked whenever a pod exits, is found to have
+    /// exited, or starts a container that was waiting for others.
     fn observe(&self) -> Result<Vec<PodStatus>>;
 
-    /// Makes the pod run. One that runs is left alone; one that is stopped is started again with its files as they were.
+    /// Ensures that the pod is running. A running pod is left alone, and a stopped pod is restarted with its existing files.
     fn ensure(&self, pod: &PodRun) -> Result<PodStatus>;
 
-    /// Asks it to stop, kills it after `grace`, and waits until all its processes are gone. Files are kept.
+    /// Asks the pod to stop, kills it after `grace`, and waits until all its processes have exited. The pod's files are kept.
     fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus>;
 
-    /// Removes what is left: processes (killed), cgroups, mounts, files. Nothing there is fine.
+    /// Kills the pod's processes and removes its cgroups, mounts and files. Succeeds if the pod does not exist.
     fn remove(&self, id: InstanceId) -> Result<()>;
 
-    /// Holds all processes still, or lets them go on.
+    /// Freezes or thaws all processes of the pod.
     fn freeze(&self, id: InstanceId, frozen: bool) -> Result<()>;
 
-    /// Sends a signal to the main process of a container, or of each.
+    /// Sends a signal to the main process of one container, or of every container if `container` is `None`.
     fn signal(&self, id: InstanceId, container: Option<&Name>, signal: i32) -> Result<()>;
 
     /// Runs a command in a container, with the container's own limits, capabilities and user.
     fn exec(&self, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle>;
 }
 
-/// Makes or changes a pod without starting it anew. Apart from [`Runtime`], which it is a part of, since it is of another kind.
+/// The part of [`Runtime`] that creates or changes a pod without starting or restarting it.
 pub trait Adjust {
-    /// Gives a pod that never ran its files, so that they can be looked at and changed: it is as after a stop, without an exit code.
-    /// One that is there already is left alone.
+    /// Creates the files of a pod that has never run, so that they can be read and changed. The pod then appears stopped, without
+    /// an exit code. An existing pod is left alone.
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus>;
 
-    /// Where a container keeps its own files between runs, each path with a label. They need not exist. A pod that is made later starts
-    /// with what was put there, and [`Runtime::remove`] removes it.
+    /// Returns the labelled paths in which a container keeps its files between runs. The paths need not exist. A pod that is
+    /// created later starts with whatever was put there, and [`Runtime::remove`] deletes them.
     fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, PathBuf)>;
 
-    /// The pod as it was last started or prepared. None if the runtime has no readable record of it.
+    /// Returns the pod as it was last started or prepared, or `None` if the runtime has no readable record of it.
     fn last_run(&self, id: InstanceId) -> Option<PodRun>;
 
-    /// Holds each of these containers to other limits from now on, also in later runs of the same files. A limit below what is
-    /// in use, which the kernel does not take, is an error that may pass.
+    /// Changes the resource limits of the given containers, for the current run and for later runs of the same pod. If the kernel
+    /// rejects a limit because it is below current usage, the error is retryable.
     fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()>;
 
-    /// This container of a pod that runs is healthy: those that wait for that may begin.
+    /// Reports that a container of a running pod is healthy, so that the containers waiting for it can start.
     fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus>;
 }
 
-/// A connection to a container's program. It ends with the program, or when dropped; the program does not notice either.
+/// A connection to a container's main process. It closes when the process exits or the value is dropped. Disconnecting does not
+/// affect the process.
 pub struct Console {
-    /// Frames of [`api::stream`] both ways, the last one the exit code. What a slow reader leaves too long is left out, and said to be.
+    /// Carries [`api::stream`] frames in both directions, ending with the exit code. If the reader is too slow, output is dropped
+    /// and a notice is sent instead.
     pub stream: UnixStream,
-    /// It has a terminal.
+    /// Whether the process has a terminal.
     pub terminal: bool,
-    /// It hears what is sent.
+    /// Whether the process accepts input.
     pub input: bool,
-    /// What the log held when the connection began: the stream goes on from there, byte by byte.
+    /// The end of the log at the time of connecting. The stream continues from exactly that byte.
     pub logged: LogPosition,
 }
 
-/// A place in a container's log, across rotations: a file, and how far into it.
+/// A position in a container's log that stays valid across log rotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
     /// Inode of the file.
     pub inode: u64,
-    /// Bytes from its beginning.
+    /// The offset in bytes from the start of the file.
     pub offset: u64,
 }
 
-/// What a pod uses.
+/// A pod's memory and CPU usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PodUsage {
-    /// Memory charged to it, without reclaimable page cache.
+    /// The memory charged to the pod, excluding reclaimable page cache.
     pub memory: Bytes,
-    /// Processor time since its start, in microseconds.
+    /// The CPU time used since the pod started, in microseconds.
     pub cpu_micros: u64,
 }
 
-/// What can be read of a pod, and said to its programs, without changing it. Apart from [`Runtime`], since every runtime here shares it.
+/// Inspects pods and attaches to their processes. This is separate from [`Runtime`] because all runtimes share one
+/// implementation.
 pub trait Inspect: crate::counters::Meter + Send + Sync {
-    /// Use of resources.
+    /// Returns the pod's full resource statistics.
     fn stats(&self, id: InstanceId) -> Result<InstanceStats>;
 
-    /// Those of these figures that are looked at all the time, for as little work as they can be had.
+    /// Returns only the pod's memory and CPU usage. This is polled constantly, so it is cheaper than [`Inspect::stats`].
     fn usage(&self, id: InstanceId) -> Result<PodUsage>;
 
-    /// How many of its processes were killed for want of memory: the one figure of [`Inspect::stats`] that is looked at all the time.
+    /// Returns how many of the pod's processes were OOM-killed. This is polled constantly, so it is separate from
+    /// [`Inspect::stats`].
     fn oom_kills(&self, id: InstanceId) -> Result<u64>;
 
-    /// The directory that holds `<container>.log` (lines of [`api::stream::LogLine`]) and its rotated predecessors
-    /// `<container>.log.1` (newer), `.2` and so on, as many as [`Logging::files`] says.
+    /// Returns the directory that holds `<container>.log` (lines of [`api::stream::LogLine`]) and its rotated files
+    /// `<container>.log.1` (newest), `.2` and so on, up to the number in [`Logging::files`].
     fn log_directory(&self, id: InstanceId) -> PathBuf;
 
-    /// The root file system of a container as seen from the host, for `cp`: a directory, even while it is stopped.
+    /// Returns the host path of a container's root file system, for `cp`. This also works while the container is stopped.
     fn root_directory(&self, id: InstanceId, container: Option<&Name>) -> Result<PathBuf>;
 
-    /// Connects to the program of a container that runs. `whole`: who asks is the one that is awaited, and reads as fast as they can.
+    /// Connects to the main process of a running container. `whole` marks the client that [`ContainerRun::awaited`] announced,
+    /// which receives the complete output at its own pace.
     fn attach(&self, id: InstanceId, container: Option<&Name>, whole: bool) -> Result<Console>;
 
-    /// What a container has changed of its image's files. None while it has never been started.
+    /// Returns a container's writable layer, or `None` if the container has never been started.
     fn writable_layer(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>>;
 
-    /// Who in that directory is root inside: 0, or the first user of a user namespace, whom all others follow.
+    /// Returns the host id that the container's root user has in its root directory: 0, or the first id of its user namespace.
+    /// All other ids are offset by the same amount.
     fn root_host_id(&self, id: InstanceId, container: Option<&Name>) -> Result<u32>;
 }
 

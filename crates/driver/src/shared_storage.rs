@@ -1,4 +1,4 @@
-//! The daemons and mounts of shares and pools on one server.
+//! The driver for the daemons and mounts of shared storage (NFS shares and distributed pools) on one server.
 
 use api::{
     Name,
@@ -10,23 +10,25 @@ use std::{
     io,
 };
 
-/// Methods block for a bounded time, also when a storage server hangs. Calls about different sources may run side by side.
+/// Manages shared storage on this server. Every method blocks for a bounded time, even if a storage server hangs. Calls for
+/// different sources may run concurrently.
 pub trait SharedStorage: Send + Sync {
-    /// Answers the manager before it stores a change.
+    /// Runs a check that the manager requests before it stores a change.
     fn check(&self, check: &Check) -> api::Result<Export>;
 
-    /// Remembers what the other methods make true. It does not block.
+    /// Records the desired sources, which the other methods then apply. Does not block.
     fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>);
 
-    /// The sources that have left anything on this server.
+    /// Lists the sources that have any state on this server.
     fn present(&self) -> BTreeSet<Name>;
 
-    /// Makes one source what was assigned; None if nothing was. A mount that hangs is aborted unless it is `in_use`.
+    /// Brings one source into its assigned state and returns its report, or `None` if the source is not assigned. A hung mount is
+    /// aborted unless it is `in_use`.
     fn ensure(&self, name: &Name, in_use: bool) -> Option<SourceReport>;
 
-    /// Unmounts a source and stops its daemons. Its data stays.
+    /// Unmounts a source and stops its daemons. The source's data is kept.
     fn remove(&self, name: &Name) -> io::Result<()>;
 
-    /// Whether a process was started before the present mount was made, and so still has an earlier one.
+    /// Returns whether a process started before the source's current mount was created, and therefore still uses an older mount.
     fn predates_mount(&self, name: &Name, pid: u32) -> bool;
 }

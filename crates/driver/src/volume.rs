@@ -1,5 +1,6 @@
-//! Storage drivers. A local driver makes, copies and removes *trees*: the data of a volume, a snapshot, or a copy on its way. The agent
-//! decides what the trees are for, and renames them. A shared driver makes the data appear at [`Site::path`].
+//! Volume storage drivers. A local driver creates, copies and removes directory *trees*, each of which is a volume's data, a
+//! snapshot or an incoming copy. The agent decides what each tree is for and renames it accordingly. A shared driver makes the
+//! data available at [`VolumeLocation::path`].
 
 use api::volume::{Driver, Storage};
 use std::{
@@ -7,59 +8,61 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The volumes, below the agent's state directory.
+/// The name of the volumes directory inside the agent's state directory.
 pub const VOLUMES_DIR: &str = "volumes";
-/// Beside the volumes, so that it is on their file system. No volume's name begins with a dot.
+/// The name of the directory for volumes' internal data. It is inside the volumes directory so that it is on the same file
+/// system. It cannot clash with a volume, because volume names never start with a dot.
 pub const STORE_DIR: &str = ".store";
 
-/// One volume on this server.
+/// Locates one volume's directories on this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLocation {
-    /// The directory of all volumes.
+    /// The directory that contains all volumes.
     pub volumes: PathBuf,
-    /// Its name.
+    /// The volume's name.
     pub name: String,
-    /// How it is stored.
+    /// The volume's storage driver and settings.
     pub storage: Storage,
 }
 
 impl VolumeLocation {
-    /// Where its data is reached, whatever the driver. It may be a symbolic link.
+    /// Returns the path at which the volume's data is accessed with any driver. It may be a symbolic link.
     pub fn path(&self) -> PathBuf {
         self.volumes.join(&self.name)
     }
 
-    /// Everything else that this server keeps of it.
+    /// Returns the directory for everything that this server stores about the volume besides its data path.
     pub fn store_dir(&self) -> PathBuf {
         self.volumes.join(STORE_DIR).join(&self.name)
     }
 
-    /// The directory of its trees. A driver may mount a file system here.
+    /// Returns the directory that holds the volume's trees, such as snapshots and copies. A driver may mount a file system there.
     pub fn trees(&self) -> PathBuf {
         self.store_dir().join("trees")
     }
 
-    /// The tree that containers write to. It can be exchanged with any other tree by a rename.
+    /// Returns the tree that containers write to. It can be exchanged with any other tree of the volume by a rename.
     pub fn live(&self) -> PathBuf {
         if self.storage.driver == Driver::Btrfs { self.trees().join("live") } else { self.path() }
     }
 }
 
-/// A storage driver. Every method blocks, and may be repeated. The last three are called only if its capabilities include snapshots.
+/// A volume storage driver. Every method blocks and is idempotent. The last three are only called if the driver supports
+/// snapshots.
 pub trait Volumes: Send + Sync {
-    /// Which one it is.
+    /// Returns which driver this is.
     fn driver(&self) -> Driver;
 
-    /// Makes room for a volume, or grows that room to the volume's size.
+    /// Allocates storage for a volume, or grows existing storage to the volume's size.
     fn create(&self, site: &VolumeLocation) -> io::Result<()>;
 
-    /// Mounts what has to be mounted. It fails if the data is gone, and never creates any.
+    /// Mounts the volume's storage if it needs mounting. Fails if the data is missing, and never creates it.
     fn attach(&self, site: &VolumeLocation) -> io::Result<()>;
 
     /// Removes the volume with all its trees.
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()>;
 
-    /// Makes an empty tree.
+    /// Creates an empty directory tree for volume data.
     fn create_tree(&self, _tree: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -69,18 +72,18 @@ pub trait Volumes: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Begins to make one tree equal to another. The target need not exist.
+    /// Returns a copier that makes the tree `to` identical to the tree `from`. The target need not exist.
     fn copier(&self, _from: &Path, _to: &Path) -> io::Result<Box<dyn Copier>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-/// Copies a tree that may be in use. Its steps can be repeated to follow the source.
+/// Copies a directory tree that may be in use. The steps can be repeated to catch up with changes to the source.
 pub trait Copier: Send {
-    /// Does all that can be done while the source is written to. This step is optional.
+    /// Copies as much as possible while the source is still being written to. This step is optional.
     fn prepare(&mut self) -> io::Result<()>;
 
-    /// Makes the target equal to the source, whose writers are frozen.
+    /// Makes the target identical to the source. The source's writers must be frozen.
     fn capture(&mut self) -> io::Result<()>;
 
     /// Waits until the target is on disk.

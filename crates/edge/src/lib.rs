@@ -1,6 +1,6 @@
-//! What a server shows to its pods and to the world beside packets: names, and service discovery as Consul speaks it.
+//! The network services that Roost offers to pods and external clients: DNS, and a Consul-compatible service discovery endpoint.
 //!
-//! *Invariant:* knows nothing of stores or plans; what it answers is told to it as a value.
+//! *Invariant:* this crate does not depend on the store or the planner. The data that it serves is passed in as values.
 
 pub mod consul;
 pub mod dns;

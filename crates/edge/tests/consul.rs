@@ -1,4 +1,4 @@
-//! An endpoint over loopback sockets, with a manager that is a value in this process and can go away.
+//! Tests a discovery endpoint over loopback sockets, against an in-process fake manager that can be made unreachable.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -33,7 +33,7 @@ use tokio::{
 };
 
 const HTTP: u16 = 18_500;
-/// A manager's disk.
+/// The simulated time that the manager needs to write to its disk.
 const FLUSH_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl Manager {
         }
     }
 
-    /// What follows from containers changes.
+    /// Applies changes as if they were derived from the cluster's containers, and wakes the endpoint's stream.
     fn derive(&self, changes: Vec<Change>) {
         let (state, batches) = &mut *self.state.lock().unwrap();
         let index = state.index() + 1;
@@ -109,12 +109,12 @@ impl Upstream for FakeUpstream {
     }
 }
 
-/// An endpoint at an address of its own, since tests run side by side.
+/// Starts an endpoint on the loopback address that ends in `last`. Each test uses its own address, because tests run in parallel.
 async fn endpoint(last: u8, scope: &Scope) -> (Arc<Manager>, IpAddr) {
     endpoint_with(last, None, scope).await
 }
 
-/// The same, which exchanges services with another.
+/// Starts an endpoint that optionally synchronises services with an external Consul.
 async fn endpoint_with(last: u8, external: Option<ExternalConsul>, scope: &Scope) -> (Arc<Manager>, IpAddr) {
     let address = IpAddr::V4(Ipv4Addr::new(127, 0, 85, last));
     let options = Options {
@@ -233,7 +233,7 @@ async fn a_replica_that_lags_does_not_show_a_lost_lock() {
     scope.join().await.unwrap();
 }
 
-/// Waits until what an endpoint answers about a service has this in it, or has it no more.
+/// Waits until the endpoint's list of a service's passing instances contains `text`, or no longer does if `is_there` is false.
 async fn wait_for_text(at: IpAddr, service: &str, text: &str, is_there: bool) {
     for _ in 0..200 {
         if http_request(at, &format!("GET /v1/health/service/{service}?passing"), "").await.contains(text) == is_there {
@@ -248,7 +248,7 @@ async fn wait_for_text(at: IpAddr, service: &str, text: &str, is_there: bool) {
 async fn services_are_synchronised_with_an_external_consul() {
     let scope = Scope::new();
     let (_, theirs) = endpoint(3, &scope).await;
-    // An endpoint answers when it has heard something.
+    // An endpoint serves reads only after it has received a state, so write any key first.
     http_request(theirs, "PUT /v1/kv/any", "").await;
     let outside = ExternalConsul { agent: format!("{theirs}:{HTTP}"), cluster_id: "home-1".into(), access: Default::default() };
     let (manager, ours) = endpoint_with(4, Some(outside), &scope).await;

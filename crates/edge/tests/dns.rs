@@ -1,4 +1,4 @@
-//! The DNS server over loopback sockets, asked by messages of our own and by `dig`.
+//! Tests the DNS server over loopback sockets, with hand-built queries and with `dig`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
@@ -27,7 +27,7 @@ fn range() -> ipnet::Ipv4Net {
     "10.88.0.0/16".parse().unwrap()
 }
 
-/// A server on a free port of 127.0.0.1 for `domain`, with these names.
+/// Starts a DNS server for `domain` with this name table, on a free port of 127.0.0.1.
 async fn serve(scope: &Scope, domain: &str, upstreams: Upstreams, names: Arc<NameTable>) -> (DnsServer, SocketAddr) {
     let addresses = vec!["127.0.0.1:0".parse().unwrap()];
     let options = Options { addresses, domain: domain.into(), range: range(), upstreams };
@@ -44,7 +44,8 @@ fn question(name: &str, kind: RecordType) -> Message {
     message
 }
 
-/// Asks by UDP. Whatever the reply says, the question is in it: the C library waits on for one that has it.
+/// Sends a query over UDP and returns the reply. Asserts that the reply repeats the question, because the C library ignores
+/// replies that do not.
 async fn send_query(at: SocketAddr, message: &Message) -> Message {
     let (bytes, asked) = (message.to_vec().unwrap(), message.queries.clone());
     let reply = Scope::blocking(move || {
@@ -91,7 +92,7 @@ async fn all_addresses_are_returned_in_round_robin_order() {
         firsts.insert(all[0]);
     }
     assert_eq!(firsts.len(), 3);
-    // A table is replaced as a whole: what is gone is not answered any more.
+    // A new table replaces the old one completely, so names that it lacks no longer resolve.
     server.set_names(table(&[("c2", &[[10, 88, 1, 10]])]));
     assert_eq!(send_query(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::NXDomain);
     assert_eq!(addresses(&send_query(at, &question("c2.internal.", RecordType::A)).await), [Ipv4Addr::new(10, 88, 1, 10)]);
@@ -131,7 +132,7 @@ async fn a_hundred_addresses_are_truncated_over_udp_and_complete_over_tcp() {
     with_edns.set_edns(Edns::new().set_max_payload(4096).clone());
     let longer = send_query(at, &with_edns).await;
     assert!(longer.metadata.truncation && longer.answers.len() > cut.answers.len() && longer.edns.is_some());
-    // dig tries TCP when it is told that there is more.
+    // `dig` retries over TCP when the UDP reply is truncated.
     let whole = dig(at, &["+short", "web.internal"]).await;
     assert_eq!(whole.lines().collect::<BTreeSet<_>>().len(), 100);
     assert_eq!(dig(at, &["+short", "+tcp", "+keepopen", "web.internal"]).await.lines().count(), 100);
@@ -144,7 +145,7 @@ async fn other_names_are_forwarded_to_each_resolver_in_turn() {
     let many: Vec<[u8; 4]> = (0..100).map(|i| [192, 0, 2, i]).collect();
     let (_other, other) =
         serve(&scope, "example", Upstreams::Fixed(vec![]), table(&[("www", &[[192, 0, 2, 1]]), ("many", &many)])).await;
-    // Nobody listens at the first, the second refuses, the third knows.
+    // The first resolver's port is closed, the second resolver refuses the query, and the third has the name.
     let silent: SocketAddr = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (_refusing, refusing) = serve(&scope, "elsewhere", Upstreams::Fixed(vec![]), table(&[])).await;
     let (_server, at) =
@@ -161,7 +162,7 @@ async fn other_names_are_forwarded_to_each_resolver_in_turn() {
 #[tokio::test]
 async fn unresponsive_resolvers_cause_only_short_delays() {
     let scope = Scope::new();
-    // They take questions, and never answer.
+    // These sockets receive queries and never reply.
     let [first, second] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
     let silent = [&first, &second].map(|socket| socket.local_addr().unwrap());
     let names = table(&[("www", &[[192, 0, 2, 1]]), ("c1", &[[10, 88, 1, 2]])]);
@@ -176,13 +177,13 @@ async fn unresponsive_resolvers_cause_only_short_delays() {
     for _ in 0..3 {
         assert_eq!(code("www.example.").await, ResponseCode::ServFail);
     }
-    // Now it is known that nobody answers: five more would have taken nine seconds.
+    // All resolvers now count as unresponsive. With the full timeout, five more queries would take nine seconds.
     let begun = base::env::instant();
     for _ in 0..5 {
         assert_eq!(code("www.example.").await, ResponseCode::ServFail);
     }
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-    // A name without dots: the cluster's own, or nobody's.
+    // A single-label name either resolves in the cluster or gets `NXDOMAIN`.
     assert_eq!([code("c1.").await, code("nobody.").await], [ResponseCode::NoError, ResponseCode::NXDomain]);
     scope.stop();
 }
@@ -207,7 +208,7 @@ async fn the_resolver_file_is_reloaded_and_own_addresses_are_skipped() {
     let at = server.addresses()[0];
     let code = || async { send_query(at, &question("www.example.", RecordType::A)).await.metadata.response_code };
     assert_eq!(code().await, ResponseCode::Refused);
-    // Before names are known nothing is said not to exist.
+    // Before a name table is set, cluster names get `SERVFAIL` rather than `NXDOMAIN`.
     assert_eq!(send_query(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::ServFail);
     fs::write(&file, "nameserver 127.0.77.1\n").unwrap();
     tokio::time::sleep(Duration::from_millis(1100)).await;
@@ -236,7 +237,7 @@ async fn binding_accepts_an_unassigned_address_but_not_one_in_use() {
     assert!(DnsServer::bind(options(vec![], "in..ternal"), &scope).await.is_err());
     scope.stop();
     scope.clone().join().await.unwrap();
-    // The sockets end with the scope.
+    // Ending the scope closed the sockets, so the address can be bound again.
     bind(&first.addresses()[0].to_string()).await.unwrap();
 }
 
@@ -248,7 +249,7 @@ async fn a_slow_resolver_does_not_delay_local_answers() {
     let (_server, at) = serve(&scope, "internal", upstreams, table(&[("c1", &[[10, 88, 1, 2]])])).await;
     let waiting = UdpSocket::bind("127.0.0.1:0").unwrap();
     let bytes = question("slow.example.", RecordType::A).to_vec().unwrap();
-    // More than may wait, in portions that a socket's buffer holds.
+    // Send more queries than may be in flight, in bursts that fit into the socket's buffer.
     for _ in 0..12 {
         (0..50).for_each(|_| assert!(waiting.send_to(&bytes, at).is_ok()));
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -270,7 +271,7 @@ async fn a_slow_resolver_does_not_delay_local_answers() {
     });
     eprintln!("{:.0} answers a second (unoptimised build)", rate.await.unwrap());
     assert!(start.elapsed() < Duration::from_secs(4));
-    // Those beyond the most are told at once, the others when patience ends.
+    // Queries above the in-flight limit get `SERVFAIL` at once, and the others when they time out.
     let codes = Scope::blocking(move || {
         waiting.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         let mut buffer = [0; 512];

@@ -1,4 +1,5 @@
-//! Tar archives: each is walked in bounded steps, gives the same however it comes, and no name that is taken leads out of it.
+//! Properties of the tar reader: it takes a bounded number of steps, its result does not depend on read sizes, and no accepted
+//! name escapes the archive.
 
 use image::{
     format::name::{self, Role},
@@ -9,7 +10,8 @@ use std::{
     path::{Component, Path},
 };
 
-/// As it is, and with check sums that are right: what is behind them would else be hardly ever reached.
+/// Checks the input as a tar archive, both unchanged and with its header checksums corrected. Random input would otherwise rarely
+/// pass the checksum test.
 pub fn check(bytes: &[u8]) {
     check_archive(bytes);
     let repaired = with_check_sums(bytes);
@@ -18,7 +20,8 @@ pub fn check(bytes: &[u8]) {
     }
 }
 
-/// Offset and length of the check sum, and where ustar headers have their magic (POSIX.1-2017, pax, "ustar Interchange Format").
+/// The offset and length of the checksum in a ustar header. `MAGIC` gives the offset and value of its magic (POSIX.1-2017, pax,
+/// "ustar Interchange Format").
 const CHECK_SUM: (usize, usize) = (148, 8);
 const MAGIC: (usize, &[u8]) = (257, b"ustar");
 
@@ -70,7 +73,7 @@ fn walk(archive: impl Read, size: usize) -> Result<Vec<ReadEntry>, TarError> {
     Ok(entries)
 }
 
-/// Entries have no equality of their own: a file that says `stored` otherwise is not the same, and one with another name is not.
+/// Asserts that two lists of entries and their data are equal. `Entry` has no `PartialEq`, so its debug text is compared.
 fn assert_same_entries(left: &[ReadEntry], right: &[ReadEntry]) {
     assert_eq!(left.len(), right.len());
     for ((left, left_data, ..), (right, right_data, ..)) in left.iter().zip(right) {
@@ -122,7 +125,8 @@ fn check_skipping_data(bytes: &[u8], entries: &[ReadEntry]) {
     assert!(matches!(walker.advance(), Ok(None)), "without reading data, there is more");
 }
 
-/// Header blocks, data and padding of each entry are the archive again: images are made from them (`bootstrap`).
+/// Checks that concatenating each entry's header blocks, data and padding gives an equivalent archive. `bootstrap` relies on this
+/// to create images.
 fn check_reassembly(entries: &[ReadEntry]) {
     let mut again = Vec::new();
     for (_, data, blocks, padding) in entries {
@@ -136,7 +140,7 @@ fn check_reassembly(entries: &[ReadEntry]) {
     }
 }
 
-/// A reader that is never in a hurry.
+/// A reader that returns at most one byte per call.
 struct OneByteReader<'a>(&'a [u8]);
 
 impl Read for OneByteReader<'_> {

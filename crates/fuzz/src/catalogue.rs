@@ -1,9 +1,10 @@
-//! Files of the catalogue: what is let through can be made into an instance, and what is refused is refused by name and field.
+//! Properties of catalogue files: an accepted file can be instantiated, and a rejected one has well-formed errors that name the
+//! file.
 
 use ::catalogue::{App, Catalogue, DatabaseAccess, Request, Source, instantiate, parse};
 use std::collections::BTreeMap;
 
-/// Reads; then asks for an instance with everything that must be given.
+/// Parses the input as a catalogue file, and instantiates the app with a request that supplies everything required.
 pub fn check(bytes: &[u8]) {
     let Some(text) = crate::as_text(bytes) else { return };
     match parse("fuzzed", text) {
@@ -34,7 +35,7 @@ fn check_instantiation(app: &App) {
     }
 }
 
-/// Everything that can be asked for.
+/// Returns a request that supplies everything `app` can require.
 fn request(app: &App) -> Request {
     let engine = app.database.as_ref().and_then(|database| database.engines.first());
     let database = engine.map(|engine| DatabaseAccess {
@@ -55,7 +56,7 @@ fn request(app: &App) -> Request {
     }
 }
 
-/// A catalogue of this one file is one, unless something that it needs is not in it.
+/// Checks that a catalogue with only this file is valid, unless the app has dependencies.
 fn check_single_app_catalogue(app: &App, text: &str) {
     match Catalogue::default().extended([("fuzzed", text)]) {
         Ok(catalogue) => assert_eq!(catalogue.find("fuzzed").ok(), Some(app)),

@@ -1,9 +1,9 @@
-//! Filters of lists, as clients of an endpoint write them, and names that they ask for.
+//! Properties of service discovery's filter expressions and name lookups, both of which come from clients.
 
 use discovery::{Change, Entry, NameMatch, Node, Service, State, filter::Filter, lookup_name};
 use serde_json::json;
 
-/// A filter holds or its opposite does; a name leads to something that is there, or to nothing.
+/// Checks that exactly one of a filter and its negation matches, and that a successful name lookup returns at least one instance.
 pub fn check(bytes: &[u8]) {
     let Some(text) = crate::as_text(bytes) else { return };
     check_filter(text);
@@ -18,7 +18,7 @@ fn check_filter(text: &str) {
         json!({"Service": {"Tags": ["a", "b"], "Port": 80, "Meta": {"a": "b"}}, "Checks": [{"Status": "passing"}], "a": ""});
     match Filter::parse(text) {
         Ok(filter) => {
-            // It may have been the longest or deepest there can be.
+            // The negation may fail to parse if the filter was already at the length or depth limit.
             if let Ok(opposite) = Filter::parse(&format!("not ({text})")) {
                 assert_ne!(filter.matches(&value), opposite.matches(&value), "{text:?} and its opposite say the same");
             }

@@ -1,11 +1,11 @@
-//! Dockerfiles: what is printed is read again, and planning and stepping through the stages ends.
+//! Properties of Dockerfiles: a printed file parses back unchanged, and planning and evaluating its stages terminates.
 
 use ::recipe::{
     Base, Config, Dockerfile, Error, Kind, Options, Plan, Platform, StageId, StageState, dockerfile::instruction::Verb,
 };
 use std::collections::BTreeMap;
 
-/// Reads, prints, reads again; then builds as far as values go.
+/// Parses the input as a Dockerfile, checks that it survives printing and reparsing, and evaluates all its steps.
 pub fn check(bytes: &[u8]) {
     let Some(text) = crate::as_text(bytes) else { return };
     match ::recipe::parse(text) {
@@ -17,7 +17,7 @@ pub fn check(bytes: &[u8]) {
     }
 }
 
-/// What is read from what was printed is the same, but for where it stands.
+/// Checks that printing and reparsing `file` gives the same instructions, apart from their positions.
 pub fn check_round_trip(file: &Dockerfile) {
     let printed = file.to_string();
     if printed.lines().any(|line| continues(line, file.escape)) || has_trailing_whitespace(file) {
@@ -29,13 +29,17 @@ pub fn check_round_trip(file: &Dockerfile) {
     }
 }
 
-/// A text that ends in a lone escape character, as it can at the end of a file, cannot be printed so that it does not continue.
+/// Whether `line` ends in a lone escape character. That is valid at the end of a file, but would be printed as a line
+/// continuation.
 fn continues(line: &str, escape: char) -> bool {
     line.trim_end().strip_suffix(escape).is_some_and(|before| !before.ends_with(escape))
 }
 
-/// Before a lone escape character that ends an instruction a value may end in a blank. Without it the blank is a part of the line's
-/// end, quotes would be a part of the value, and on a line of its own the escape character would continue it.
+/// Whether the last value of an `ENV`, `LABEL` or `ARG` ends in whitespace, which can happen before a lone escape character at
+/// the end of an instruction.
+///
+/// Such a value cannot be printed. Bare whitespace would be trimmed, quotes would become part of the value, and a trailing escape
+/// character would continue the line.
 fn has_trailing_whitespace(file: &Dockerfile) -> bool {
     let instructions = file.sections.iter().flat_map(|section| &section.instructions).chain(&file.globals);
     let mut last = instructions.filter_map(|one| match &one.verb {
@@ -46,7 +50,7 @@ fn has_trailing_whitespace(file: &Dockerfile) -> bool {
     last.any(|value| value.ends_with(char::is_whitespace))
 }
 
-/// Without where everything stands, and in which of the two languages.
+/// Clears the line numbers, source text and language of a file, so that only the instructions are compared.
 fn without_positions(mut file: Dockerfile) -> Dockerfile {
     file.kind = Kind::Dockerfile;
     for section in &mut file.sections {
@@ -59,7 +63,7 @@ fn without_positions(mut file: Dockerfile) -> Dockerfile {
     file
 }
 
-/// Plans a file and goes through all its steps; what is refused is refused in a sentence.
+/// Plans a file and evaluates all its steps. Any error must have a well-formed message.
 pub fn check_evaluation(file: &Dockerfile) {
     if let Err(error) = evaluate_stages(file) {
         crate::check_message(&error);
@@ -91,7 +95,7 @@ fn evaluate_stages(file: &Dockerfile) -> Result<(), Error> {
     Ok(())
 }
 
-/// The configuration of any image, with a trigger.
+/// Returns the mock configuration for every base image, which includes an `ONBUILD` trigger.
 fn base_config() -> Config {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     Config {

@@ -1,11 +1,12 @@
-//! `.dockerignore`: the last line decides, the root is never ignored, and what is pruned holds nothing that is wanted.
+//! Properties of `.dockerignore`: the last matching line decides, the root is never ignored, and everything in a pruned directory
+//! is ignored.
 
 use ::recipe::Ignore;
 
-/// Paths that are asked about, beside one from the input.
+/// Fixed paths that are tested in addition to the path from the input.
 const PATHS: [&str; 6] = ["a", "a/b", "a/b/c.md", "node_modules/x", "é", "a b"];
 
-/// The first line is a path to ask about, the others are the file.
+/// Checks the properties. The input's first line is a path to test, and the remaining lines are the `.dockerignore` file.
 pub fn check(bytes: &[u8]) {
     let Some((path, text)) = crate::as_text(bytes).and_then(|text| text.split_once('\n')) else { return };
     let ignore = match Ignore::parse(text) {
@@ -34,7 +35,7 @@ fn check_last_line_wins(text: &str, path: &str) {
     }
 }
 
-/// What a walk through a directory can come upon.
+/// Whether a directory walk could produce `path`: it has no empty, `.` or `..` components.
 fn is_plain(path: &str) -> bool {
     path.split('/').all(|part| !matches!(part, "" | "." | ".."))
 }

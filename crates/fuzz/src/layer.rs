@@ -1,4 +1,4 @@
-//! Layers as they come over the network: whatever the compression, what is handed on stays within the limit.
+//! Properties of compressed layers: with any compression, the decompressed output stays within the size limit.
 
 use image::{
     format::compression::{Compression, Decoder, check_unpacked_size},
@@ -6,14 +6,14 @@ use image::{
 };
 use std::io::{self, Read};
 
-/// Most bytes that may come out; small, so that it is reached.
+/// The limit on decompressed bytes. It is small, so that fuzzed inputs can reach it.
 const MAX_OUTPUT_BYTES: u64 = 4 << 20;
-/// Bytes that are handed on at once.
+/// The maximum number of bytes that one read returns.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Most that zstd may need beside the pieces: its longest window, which libFuzzer's limit of memory watches.
+/// The maximum number of tar entries that fit in the decompressed output, at one 512-byte block each.
 const MAX_ENTRIES: usize = MAX_OUTPUT_BYTES as usize / 512 + 1;
 
-/// Unpacks as far as is allowed, and walks through what came out.
+/// Decompresses the input up to the size limit, and reads the result as a tar archive.
 pub fn check(bytes: &[u8]) {
     let compression = match Compression::sniff(bytes) {
         Ok(compression) => compression,
@@ -31,13 +31,14 @@ pub fn check(bytes: &[u8]) {
     assert!(stream.output_bytes <= MAX_OUTPUT_BYTES + BUFFER_BYTES as u64, "{} bytes came out", stream.output_bytes);
 }
 
-/// What follows the end marker counts too: it is part of the digest.
+/// Reads the rest of the stream. Bytes after the archive's end marker count against the limit too, because they are part of the
+/// digest.
 fn drain(stream: &mut impl Read) {
     let mut piece = vec![0; BUFFER_BYTES];
     while matches!(stream.read(&mut piece), Ok(1..)) {}
 }
 
-/// The stream, checked as layers are on their way to the confined process.
+/// A decompressing reader with the same size check that layers pass on their way to the unpack helper.
 struct BoundedReader<R: io::BufRead> {
     decoder: Decoder<R>,
     compressed: u64,

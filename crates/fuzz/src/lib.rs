@@ -1,8 +1,8 @@
-//! What always holds of everything that reads text or bytes of strangers, for any input: one module for each, and one binary
-//! that tries it. `make fuzz` runs them; CONTRIBUTING.md says how.
+//! Fuzz targets for the parsers of untrusted input. Each target has a module with its properties and a binary that runs them.
+//! `make fuzz` runs all targets; see CONTRIBUTING.md.
 //!
-//! *Invariant:* a law is a function of the bytes alone, and a broken one is a panic. That nothing overflows, recurses without
-//! end, takes more than 512 MiB or 10 seconds, is watched by the build's profile and by libFuzzer, and needs no words here.
+//! *Invariant:* a property depends only on the input bytes, and panics when it is violated. Overflows, unbounded recursion, and
+//! use of more than 512 MiB or 10 seconds are detected by the build profile and by libFuzzer, so no property checks them.
 
 pub mod archive;
 pub mod catalogue;
@@ -15,12 +15,13 @@ pub mod recipe;
 pub mod reference;
 pub mod seeds;
 
-/// The bytes as text, as whoever reads a file takes them.
+/// Returns the input as text, or `None` if it is not valid UTF-8.
 fn as_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// A refusal is one sentence, on one line, and holds nothing that a terminal would act on.
+/// Asserts that an error message is one non-empty line of bounded length, without control characters that a terminal would
+/// interpret.
 fn check_message(error: &impl std::fmt::Display) {
     let says = error.to_string();
     assert!(!says.trim().is_empty(), "a refusal says nothing");
@@ -28,5 +29,5 @@ fn check_message(error: &impl std::fmt::Display) {
     assert!(says.chars().count() <= MAX_MESSAGE_CHARS, "a refusal has {} characters: {says}", says.chars().count());
 }
 
-/// Most characters of a refusal: those of a sentence (`api::error::sentence`), and where it is about.
+/// The maximum length of an error message in characters: the limit of `api::error::sentence`, plus an allowance for the location.
 const MAX_MESSAGE_CHARS: usize = 1024;

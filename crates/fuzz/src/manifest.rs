@@ -1,4 +1,4 @@
-//! Manifests, indexes and configurations of images: what was read and is written is read as the same.
+//! Properties of image manifests, indexes and configurations: a parsed document survives serialising and reparsing.
 
 use image::format::manifest::{self, Configuration, Document, MAX_LAYERS};
 use serde::{Serialize, de::DeserializeOwned};
@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 const DOCUMENT_DESCRIPTION: &str = "the document";
 
-/// The same bytes as each of them.
+/// Checks the input both as a manifest or index and as an image configuration.
 pub fn check(bytes: &[u8]) {
     match Document::parse(bytes, DOCUMENT_DESCRIPTION) {
         Ok(document) => check_document(document),

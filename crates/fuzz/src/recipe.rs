@@ -1,8 +1,8 @@
-//! Flockport recipes: they compile to a Dockerfile that says the same when it is printed and read, and that can be planned.
+//! Properties of Flockport recipes: they compile to a Dockerfile that survives printing and reparsing, and that can be planned.
 
 use crate::dockerfile;
 
-/// Reads; what it compiles to holds what Dockerfiles hold.
+/// Parses the input as a recipe, and checks the Dockerfile properties on the compiled result.
 pub fn check(bytes: &[u8]) {
     let Some(text) = crate::as_text(bytes) else { return };
     match ::recipe::parse_recipe(text) {

@@ -1,14 +1,14 @@
-//! Names of images, as people type them and as clients of the registry ask for them.
+//! Properties of image names as users type them, and of the paths that registry clients request.
 
 use api::image::registry::{
     is_repository, is_tag,
     route::{Reference, RegistryRoute},
 };
 
-/// Most characters of a name as people type it; with the well-known registry before it, it may be longer.
+/// The maximum length of an image name as typed. It may become longer when the default registry is prepended.
 const MAX_NAME_LENGTH: usize = 255;
 
-/// The same text as a name and as a path.
+/// Checks the input both as an image name and as a registry request path.
 pub fn check(bytes: &[u8]) {
     let Some(text) = crate::as_text(bytes) else { return };
     check_name(text);

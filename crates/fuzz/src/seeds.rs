@@ -1,16 +1,16 @@
-//! Inputs to begin with, made rather than kept: archives and compressed layers are no text, and digests are long.
+//! Generates the seed inputs that are impractical to store as files: archives and layers are binary, and digests are long.
 //!
-//! What can be read as text lies in `seeds/`, and the catalogue's own files are seeds as they are.
+//! Text seeds are stored in `seeds/`, and the catalogue's own files serve as seeds unchanged.
 
 use flate2::{Compression, write::GzEncoder};
 use serde_json::{Value, json};
 use std::{env, fs, io, io::Write as _, path::PathBuf};
 use tar::{Builder, EntryType, Header};
 
-/// The directory that seeds are written to, if it is set.
+/// The environment variable that names the directory for seeds. No seeds are written if it is unset.
 const SEEDS_DIR_VARIABLE: &str = "FUZZ_SEEDS";
 
-/// Writes the seeds that `made` makes, one file each, named by their number. Before libFuzzer looks into the directory.
+/// Writes each seed from `generate` to a numbered file. Must run before libFuzzer reads the directory.
 pub fn write(generate: fn() -> io::Result<Vec<Vec<u8>>>) {
     let Some(directory) = env::var_os(SEEDS_DIR_VARIABLE).map(PathBuf::from) else { return };
     let written = generate().and_then(|seeds| {
@@ -22,12 +22,12 @@ pub fn write(generate: fn() -> io::Result<Vec<Vec<u8>>>) {
     }
 }
 
-/// Every form that the walker knows, and what must be refused.
+/// Returns tar archives that cover every entry format the reader supports, and some that must be rejected.
 pub fn archives() -> io::Result<Vec<Vec<u8>>> {
     Ok(vec![plain()?, long_names()?, pax()?, links()?, whiteouts()?, devices()?, sparse(), escaping_names()?, Vec::new()])
 }
 
-/// The same archives, compressed each way; some of them twice, which is no archive.
+/// Returns archives compressed with gzip and zstd. Some are compressed twice, and so do not decompress to an archive.
 pub fn layers() -> io::Result<Vec<Vec<u8>>> {
     let mut seeds = Vec::new();
     for archive in [plain()?, pax()?, vec![0; 1 << 20]] {
@@ -41,7 +41,7 @@ pub fn layers() -> io::Result<Vec<Vec<u8>>> {
     Ok(seeds)
 }
 
-/// Manifests, indexes and configurations as OCI's and Docker's tools write them.
+/// Returns manifests, indexes and configurations as OCI and Docker tools write them.
 pub fn manifests() -> io::Result<Vec<Vec<u8>>> {
     let digest = |digit: char| format!("sha256:{}", digit.to_string().repeat(64));
     let descriptor = |kind: &str, digit: char| json!({"mediaType": kind, "digest": digest(digit), "size": 7});
@@ -70,7 +70,7 @@ pub fn manifests() -> io::Result<Vec<Vec<u8>>> {
     documents.iter().map(|document| serde_json::to_vec(document).map_err(io::Error::other)).collect()
 }
 
-/// Names and paths, right and wrong.
+/// Returns valid and invalid image names and registry paths.
 pub fn references() -> io::Result<Vec<Vec<u8>>> {
     let digest = format!("sha256:{}", "0".repeat(64));
     let with = |before: &str| format!("{before}{digest}");
@@ -182,7 +182,7 @@ fn devices() -> io::Result<Vec<u8>> {
     })
 }
 
-/// Names that the builder would not write.
+/// Returns an archive with escaping and absolute names. They are set in raw headers, because the tar builder rejects them.
 fn escaping_names() -> io::Result<Vec<u8>> {
     build_archive(|archive| {
         for name in [&b"../../etc/passwd"[..], b"/etc/passwd", b"a/./../..", b"./"] {
@@ -197,7 +197,7 @@ fn escaping_names() -> io::Result<Vec<u8>> {
     })
 }
 
-/// A file with a hole in the middle and one at the end.
+/// Returns an archive with a sparse file that has a hole in the middle and one at the end.
 fn sparse() -> Vec<u8> {
     let mut header = header(EntryType::GNUSparse, 522);
     if let Some(gnu) = header.as_gnu_mut() {

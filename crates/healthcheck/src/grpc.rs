@@ -1,4 +1,4 @@
-//! The health protocol of gRPC (`grpc.health.v1`): one request over HTTP/2.
+//! A client for gRPC's health checking protocol (`grpc.health.v1`). It sends one request over HTTP/2.
 
 use crate::Stream;
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -6,12 +6,12 @@ use h2::{RecvStream, client::SendRequest};
 use http::{HeaderMap, Request, header::CONTENT_TYPE};
 
 const PATH: &str = "/grpc.health.v1.Health/Check";
-/// `SERVING` (grpc.health.v1, `ServingStatus`).
+/// The value of `SERVING` in the `ServingStatus` enum of `grpc.health.v1`.
 const SERVING: u8 = 1;
-/// Longest answer that is read: it holds one number.
+/// The maximum size of a response in bytes. A valid one holds only a status number.
 const MAX_RESPONSE_BYTES: usize = 1024;
 
-/// Asks whether a service is served; an empty name means the whole server. `origin` is a URL without a path.
+/// Checks that a gRPC service reports `SERVING`. An empty `service` means the whole server. `origin` is a URL without a path.
 pub async fn check(stream: impl Stream, origin: &str, service: &str) -> Result<(), String> {
     let (sender, connection) = h2::client::handshake(stream).await.map_err(|error| error.to_string())?;
     tokio::select! {
@@ -50,7 +50,7 @@ async fn read_body(body: &mut RecvStream) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-/// `HealthCheckRequest` with its one field, behind the five bytes that each message of gRPC begins with.
+/// Encodes a `HealthCheckRequest` for the service, preceded by gRPC's five-byte message header.
 fn encode_request(service: &str) -> Bytes {
     let mut field = BytesMut::new();
     if !service.is_empty() {
@@ -70,7 +70,8 @@ fn encode_request(service: &str) -> Bytes {
     message.freeze()
 }
 
-/// What the server says instead of an answer: 5 and 12 are `NOT_FOUND` and `UNIMPLEMENTED`.
+/// Returns an error if the headers or trailers have a `grpc-status` other than OK. Status 5 is `NOT_FOUND`, and 12 is
+/// `UNIMPLEMENTED`.
 fn check_grpc_status(headers: &HeaderMap, service: &str) -> Result<(), String> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
@@ -81,7 +82,8 @@ fn check_grpc_status(headers: &HeaderMap, service: &str) -> Result<(), String> {
     }
 }
 
-/// `HealthCheckResponse`: its one field is absent when it is 0, `UNKNOWN`.
+/// Parses a `HealthCheckResponse`, and returns an error unless its status is `SERVING`. The status field is absent when it is 0,
+/// which means `UNKNOWN`.
 fn parse_response(message: &[u8]) -> Result<(), String> {
     match message {
         [0, _, _, _, _, 0x08, SERVING] => Ok(()),
@@ -97,7 +99,7 @@ mod tests {
     use http::Response;
     use tokio::net::{TcpListener, TcpStream};
 
-    /// Serves one question, and answers with this status for this service.
+    /// Accepts one health check for `service`, and responds with the serving status `number` and the `grpc-status` in `trailer`.
     async fn serve(listener: &TcpListener, service: &str, number: u8, trailer: &'static str) {
         let (stream, _) = listener.accept().await.unwrap();
         let mut connection = h2::server::handshake(stream).await.unwrap();
@@ -111,7 +113,7 @@ mod tests {
             sender.send_data(Bytes::copy_from_slice(&[0, 0, 0, 0, 2, 8, number]), false).unwrap();
             sender.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), trailer.parse().unwrap())])).unwrap();
         };
-        // The connection moves only while it is asked for more.
+        // The HTTP/2 connection makes progress only while `accept` is being polled.
         tokio::join!(respond, async { while connection.accept().await.is_some() {} });
     }
 

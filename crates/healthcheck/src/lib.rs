@@ -1,6 +1,7 @@
-//! The clients that agents and discovery endpoints share for health checks: TLS connections and gRPC's health protocol.
+//! The health check clients that agents and discovery endpoints share: TLS connections and gRPC's health protocol.
 //!
-//! *Invariant:* the caller opens the connection and limits the time. An error is a sentence for the output of the check.
+//! *Invariant:* the caller opens the connection and applies the timeout. Every error is a message that can be shown as the
+//! check's output.
 
 pub mod grpc;
 pub mod http;
@@ -8,7 +9,7 @@ pub mod tls;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A connection, with or without TLS.
+/// A connection to the checked server, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}

@@ -15,22 +15,23 @@ use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// The CAs of this machine. They are read once, because checks repeat every few seconds.
+/// The CA certificates that this machine trusts. They are loaded once, because checks repeat every few seconds.
 static SYSTEM_CAS: LazyLock<Arc<Authorities>> =
     LazyLock::new(|| Arc::new(Authorities::new(rustls_native_certs::load_native_certs().certs)));
 
-/// The certificates that a check accepts.
+/// The policy for which server certificates a check accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust<'a> {
-    /// Every certificate.
+    /// Accept any certificate without verification.
     Any,
-    /// Certificates from the CAs of this machine.
+    /// Accept certificates from the CAs that this machine trusts.
     System,
-    /// Certificates from the CAs in this PEM text.
+    /// Accept certificates from the CAs in this PEM text.
     Pem(&'a str),
 }
 
-/// Starts TLS on a connection. `name` is sent as the server name and is verified. `protocol` is offered by ALPN.
+/// Performs the TLS handshake on a connection. `name` is sent as the server name and checked against the certificate. `protocol`
+/// is offered through ALPN.
 pub async fn connect(stream: TcpStream, name: &str, trust: Trust<'_>, protocol: &str) -> Result<Box<dyn Stream>, String> {
     let server = ServerName::try_from(name.trim_matches(['[', ']']).to_owned());
     let server = server.map_err(|_| format!("{name:?} is not a host name or an IP address"))?;
@@ -51,7 +52,7 @@ pub async fn connect(stream: TcpStream, name: &str, trust: Trust<'_>, protocol: 
     }
 }
 
-/// Returns the certificates in a PEM text as PEM. Private keys and other text in it are left out.
+/// Extracts the certificates from a PEM text, and returns them as PEM. Private keys and any other text are left out.
 pub fn certificates_only(text: &str) -> Result<String, String> {
     const MARKERS: (&str, &str) = ("-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----");
     let bodies = text.split(MARKERS.0).skip(1).filter_map(|rest| Some(rest.split_once(MARKERS.1)?.0));
@@ -90,7 +91,7 @@ impl Authorities {
     }
 }
 
-/// Verifies a server against the authorities, or accepts every server when there are none.
+/// A certificate verifier that checks the server against `authorities`, or accepts every server if that is `None`.
 #[derive(Debug)]
 struct Verifier {
     authorities: Option<Arc<Authorities>>,
@@ -109,7 +110,8 @@ impl ServerCertVerifier for Verifier {
         let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
         let parsed = ParsedCertificate::try_from(leaf)?;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &authorities.roots, chain, now, self.algorithms.all) {
-            // `openssl req -x509` marks its certificates as CAs, which webpki refuses for a server after it has checked the dates.
+            // Accept a certificate that is itself listed as trusted. `openssl req -x509` marks its certificates as CAs, which
+            // webpki rejects for a server, but only after it has checked the validity dates.
             Err(Error::InvalidCertificate(CertificateError::Other(_)))
                 if authorities.certificates.iter().any(|trusted| trusted.as_ref() == leaf.as_ref()) => {}
             result => result?,

@@ -1,4 +1,4 @@
-//! What can go wrong with images, as sentences, and which of it may pass by itself.
+//! The crate's error type, and its conversion to driver errors (retryable or fatal) and registry errors.
 
 use api::{
     error::{printable, sanitise_message},
@@ -7,55 +7,55 @@ use api::{
 use driver::DriverError;
 use std::{io, path::Path};
 
-/// Why an image is not there.
+/// An error from an image store operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file system that holds the store is full.
     #[error("no space left on the file system of {0}")]
     NoSpace(String),
-    /// The content is at fault: trying again with the same content will not help.
+    /// The content is invalid. Retrying with the same content will not help.
     #[error("{0}")]
     Content(String),
-    /// What was asked for is at fault.
+    /// The request is invalid.
     #[error("{0}")]
     Request(String),
-    /// Somebody else did not answer, or broke off: trying again may help.
+    /// A remote peer did not respond or broke the connection. Retrying may help.
     #[error("{0}")]
     Remote(String),
-    /// This server has no way to a registry: its name does not resolve, or no packet gets there.
+    /// A registry is unreachable from this server: its name does not resolve, or there is no route to it.
     #[error("{0}")]
     Unreachable(String),
     /// A system call failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was being done, with the path.
+        /// The operation that failed, including the path.
         what: String,
-        /// Why it failed.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// Shorthand.
+/// A result with this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// The content is at fault. The sentence may quote it.
+    /// Creates an [`Error::Content`]. The message is sanitised, so it may quote untrusted content.
     pub fn content(message: impl Into<String>) -> Self {
         Self::Content(sanitise_message(message))
     }
 
-    /// What was asked for is at fault.
+    /// Creates an [`Error::Request`] with a sanitised message.
     pub fn request(message: impl Into<String>) -> Self {
         Self::Request(sanitise_message(message))
     }
 }
 
-/// Whether the error means that a file system, or somebody's share of it, is full.
+/// Whether the error means that a file system is full or a disk quota is exceeded.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Turns an error of a call on `path` into a sentence: `doing`, the path, the reason.
+/// Returns a `map_err` function that reports "cannot `doing` `path`" with the cause. A full disk becomes [`Error::NoSpace`].
 pub fn io_error<'a>(doing: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
     move |source| match is_full(&source) {
         true => Error::NoSpace(path.display().to_string()),
@@ -70,7 +70,7 @@ impl From<Error> for DriverError {
     }
 }
 
-/// As clients of the registry see it.
+/// Converts the error to the registry API's error for clients.
 impl From<Error> for OciError {
     fn from(error: Error) -> Self {
         let code = match &error {

@@ -1,11 +1,11 @@
-//! Images on one server: a content store that verifies everything on its way in, the ways in (other servers, archives,
-//! registries, pushes, and the distribution's packages), and the ways out.
+//! The image store of one server. It imports images from other servers, archives, registries, pushes and distribution packages,
+//! verifies all content on import, and exports and pushes images.
 //!
-//! *Invariants:* content appears complete, by rename, or not at all. Whatever an archive holds is unpacked by a confined
-//! process ([`unpack`]) that can name nothing outside the layer's directory. Memory does not grow with the size of images.
+//! *Invariants:* content becomes visible atomically, by rename, or not at all. Archives are unpacked by a confined process
+//! ([`unpack`]) that cannot reach any path outside the layer's directory. Memory use does not grow with image size.
 //!
-//! What reads strangers' bytes and touches nothing else is public ([`tarball`], [`name`], [`compression`], [`manifest`],
-//! [`reference`]), so that its laws can be tried from outside: `fuzz` does.
+//! The parsers of untrusted input have no side effects and are public ([`tarball`], [`name`], [`compression`], [`manifest`],
+//! [`reference`]), so that the `fuzz` crate can test them.
 
 mod apt;
 mod bootstrap;

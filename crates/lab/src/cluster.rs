@@ -1,4 +1,4 @@
-//! A sandbox as a test's own cluster.
+//! A private sandbox cluster for one test, and helpers that run commands against it.
 
 use crate::{
     Output, Process, RootFs, TestCommand, debian::base_cache, eventually_some, network::netns::Netns, server::processes,
@@ -22,18 +22,19 @@ use std::{
     time::Duration,
 };
 
-/// The pseudo server beside the cluster: the machine's own files, with a network of only the underlay.
+/// The name of the pseudo server that acts as an external client. It has the host's files and is connected only to the underlay
+/// network.
 pub const OUTSIDE: &str = "outside";
-/// Names of the lab's sandboxes: this, the number of the test's process, a dash, a number.
+/// The prefix of sandbox names. The full name is `lab<test pid>-<counter>`.
 const PREFIX: &str = "lab";
-/// A container that is said to run may still be about to become its program.
+/// How long to wait for a container's program to appear. A container that is reported as running may not have called `exec` yet.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long making or removing a sandbox may take on a loaded machine.
+/// The timeout for creating a sandbox or removing a stale one, on a loaded machine.
 const SANDBOX_TIMEOUT: Duration = Duration::from_secs(90);
 /// Longest time to remove a sandbox. A disk that discards each freed block takes minutes to delete unpacked database images.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(400);
 
-/// A sandbox of a test: a whole cluster, removed when this is dropped.
+/// A test's private sandbox cluster. Dropping it removes the sandbox.
 pub struct Lab {
     name: String,
     servers: u16,
@@ -43,13 +44,14 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// A cluster of servers `s1`, `s2`, …, all up. With `ROOST_LAB_KEEP` set it is left there for looking at.
+    /// Starts a cluster with the servers `s1`, `s2`, …. If `ROOST_LAB_KEEP` is set, the sandbox is left running after the test
+    /// for inspection.
     #[track_caller]
     pub fn up(servers: u16) -> Self {
         Self::up_with(servers, &[])
     }
 
-    /// The same, with more said to `roost sandbox up`.
+    /// Like [`Lab::up`], with extra arguments for `roost sandbox up`.
     #[track_caller]
     pub fn up_with(servers: u16, more: &[&str]) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(1);
@@ -73,7 +75,7 @@ impl Lab {
         lab
     }
 
-    /// [`Lab::up`], and the image [`Root::tiny`] under the name `tiny`.
+    /// Starts a cluster like [`Lab::up`] and imports [`RootFs::tiny`] as the image `tiny`.
     #[track_caller]
     pub fn with_tiny(servers: u16) -> Self {
         let lab = Self::up(servers);
@@ -86,23 +88,23 @@ impl Lab {
         &self.name
     }
 
-    /// Its servers' names.
+    /// Returns the names of all servers.
     pub fn servers(&self) -> Vec<String> {
         (1..=self.servers).map(|n| format!("s{n}")).collect()
     }
 
-    /// The address of a server on the underlay, as clients outside know it.
+    /// Returns a server's address on the underlay network, which external clients use.
     pub fn address(&self, server: &str) -> Ipv4Addr {
         let index = server.trim_start_matches('s').parse().unwrap_or_else(|_| panic!("{server} is no server"));
         Ipv4Addr::new(10, 200, 0, index)
     }
 
-    /// A folder on the machine, seen by the servers as well, that goes with the lab.
+    /// Returns a temporary directory on the host that the servers can also see. It is deleted with the lab.
     pub fn files(&self) -> &Path {
         self.files.path()
     }
 
-    /// A server's directory on the machine: `lib` is its `/var/lib/roost`, `run` its `/run`.
+    /// Returns a server's directory on the host. Below it, `lib` is the server's `/var/lib/roost` and `run` is its `/run`.
     pub fn server_dir(&self, server: &str) -> PathBuf {
         Path::new(path::SANDBOX_DIR).join(&self.name).join(server)
     }
@@ -112,28 +114,28 @@ impl Lab {
         self.server_dir(server).join("run/roost/api.sock")
     }
 
-    /// A command of Roost, typed on the machine, to this cluster.
+    /// Builds a `roost` command that runs on the host and talks to this cluster.
     pub fn command(&self, args: &[&str]) -> TestCommand {
         let mut command = Command::new(binary());
         command.args(args);
         TestCommand::new(command).env("ROOST_SOCKET", &self.socket("s1").display().to_string())
     }
 
-    /// A command of Roost, typed on a server (or [`OUTSIDE`], where none runs).
+    /// Builds a `roost` command that runs on a server, or on [`OUTSIDE`], which has no daemon.
     pub fn command_on(&self, server: &str, args: &[&str]) -> TestCommand {
         let own = binary();
         let words: Vec<&OsStr> = std::iter::once(own.as_os_str()).chain(args.iter().map(OsStr::new)).collect();
         self.exec_on(server, &words)
     }
 
-    /// A program with its arguments, run on a server or [`OUTSIDE`].
+    /// Builds a command that runs any program on a server or on [`OUTSIDE`].
     pub fn exec_on(&self, server: &str, argv: &[impl AsRef<OsStr>]) -> TestCommand {
         let mut command = Command::new(binary());
         command.args(["sandbox", "enter", "--name", &self.name, server, "--"]).args(argv);
         TestCommand::new(command)
     }
 
-    /// `roost sandbox <verb> …` for this sandbox: `["kill", "s2"]`.
+    /// Builds a `roost sandbox` command for this sandbox, for example from `["kill", "s2"]`.
     pub fn sandbox(&self, words: &[&str]) -> TestCommand {
         let (verb, rest) = words.split_first().unwrap_or_else(|| panic!("a sandbox command has a verb"));
         let mut command = Command::new(binary());
@@ -141,19 +143,19 @@ impl Lab {
         TestCommand::new(command)
     }
 
-    /// Runs a command of Roost, whatever its exit code.
+    /// Runs a `roost` command without checking its exit code.
     #[track_caller]
     pub fn roost(&self, args: &[&str]) -> Output {
         self.command(args).run()
     }
 
-    /// Runs a command of Roost that must exit with 0.
+    /// Runs a `roost` command and asserts that it exits with 0.
     #[track_caller]
     pub fn ok(&self, args: &[&str]) -> Output {
         self.roost(args).assert_code(0)
     }
 
-    /// Runs a command of Roost that must exit with this code, having said why in one sentence that begins with `error: `.
+    /// Runs a `roost` command and asserts that it exits with `code` and prints a line that starts with `error: `.
     #[track_caller]
     pub fn fails(&self, args: &[&str], code: i32) -> Output {
         let out = self.roost(args).assert_code(code);
@@ -161,39 +163,39 @@ impl Lab {
         out
     }
 
-    /// The answer of a command with `-o json` added, as a value of the API.
+    /// Runs a `roost` command with `-o json` and deserialises its output.
     #[track_caller]
     pub fn get<T: DeserializeOwned>(&self, args: &[&str]) -> T {
         let out = self.ok(&[args, &["-o", "json"]].concat());
         serde_json::from_str(&out.stdout).unwrap_or_else(|error| panic!("{error}\n{out}"))
     }
 
-    /// The answer of a command with `-o json` added.
+    /// Runs a `roost` command with `-o json` and returns its output as untyped JSON.
     #[track_caller]
     pub fn json(&self, args: &[&str]) -> serde_json::Value {
         self.get(args)
     }
 
-    /// `roost ls`: every container and instance.
+    /// Returns every container and job instance, as listed by `roost ls`.
     #[track_caller]
     pub fn containers(&self) -> Vec<ContainerView> {
         self.get(&["ls"])
     }
 
-    /// One container or instance by name; panics when there is none.
+    /// Returns the container or instance with this name. Panics if it does not exist.
     #[track_caller]
     pub fn container(&self, name: &str) -> ContainerView {
         let found = self.containers().into_iter().find(|container| container.name == name);
         found.unwrap_or_else(|| panic!("no container {name} in `roost ls`"))
     }
 
-    /// One job; panics when there is none.
+    /// Returns the job with this name. Panics if it does not exist.
     #[track_caller]
     pub fn job(&self, name: &str) -> JobView {
         self.get(&["showjob", name])
     }
 
-    /// The instances of a job that are on a server.
+    /// Returns the instances of a job that are placed on `server`.
     #[track_caller]
     pub fn instances_on(&self, job: &str, server: &str) -> Vec<ContainerView> {
         let mut all = self.job(job).instances;
@@ -201,13 +203,13 @@ impl Lab {
         all
     }
 
-    /// `roost server list`.
+    /// Returns the servers as listed by `roost server list`.
     #[track_caller]
     pub fn server_views(&self) -> Vec<ServerView> {
         self.get(&["server", "list"])
     }
 
-    /// Takes a root file system in as an image.
+    /// Imports a root file system as the image `name`.
     #[track_caller]
     pub fn import(&self, name: &str, root: RootFs) {
         let file = self.files().join(format!("{name}.tar"));
@@ -215,14 +217,15 @@ impl Lab {
         self.ok(&["image", "import", &file.display().to_string(), "--name", name]);
     }
 
-    /// Creates the file that a container's program waits for before it ends. That end may kill the command that created it.
+    /// Lets a container's program exit by creating the file that it waits for. The exit may kill the `exec` that creates the
+    /// file, so code 137 is accepted.
     #[track_caller]
     pub fn release(&self, container: &str, file: &str) {
         let out = self.roost(&["exec", container, "--", "/bin/touch", file]);
         assert!([0, 137].contains(&out.code), "{out}");
     }
 
-    /// `dig +short` on a server, asking that server's own DNS server: addresses of a name; none when there is no such name.
+    /// Resolves `name` with `dig +short` against the server's own DNS server. Returns an empty list if the name does not exist.
     #[track_caller]
     pub fn dig(&self, server: &str, name: &str) -> Vec<Ipv4Addr> {
         let resolver = format!("@{}", self.resolver(server));
@@ -230,7 +233,8 @@ impl Lab {
         out.stdout.lines().filter_map(|line| line.trim().parse().ok()).collect()
     }
 
-    /// The address of a server's DNS server: the first of its containers' subnet. It needs the manager, the first time.
+    /// Returns the address of a server's DNS server, which is the first address of its container subnet. The first call queries
+    /// the manager; later calls use a cache.
     #[track_caller]
     pub fn resolver(&self, server: &str) -> Ipv4Addr {
         let mut known = self.resolvers.lock().ignore_poison();
@@ -241,25 +245,25 @@ impl Lab {
         known.get(server).copied().unwrap_or_else(|| panic!("{server} is no server"))
     }
 
-    /// One GET from outside with `curl`, the body on standard output: `http://10.200.0.1:8080/`.
+    /// Sends one GET request from [`OUTSIDE`] with `curl`. The response body is in the returned standard output.
     pub fn curl(&self, url: &str) -> Output {
         self.exec_on(OUTSIDE, &["curl", "--silent", "--show-error", "--fail", "--max-time", "5", url]).run()
     }
 
-    /// A server's network (or that of [`OUTSIDE`]) for threads of the test itself.
+    /// Returns the network namespace of a server or of [`OUTSIDE`], for use by the test's own threads.
     #[track_caller]
     pub fn netns(&self, server: &str) -> Netns {
         Netns::from_pid(self.init_pid(server))
     }
 
-    /// The network of a container, for threads of the test itself: that of the process which runs this, or soon will.
+    /// Returns the network namespace of the container whose process has the arguments `argv`. Waits for that process to appear.
     #[track_caller]
     pub fn container_netns(&self, server: &str, argv: &[&str]) -> Netns {
         let find = || self.processes(server).into_iter().find(|process| process.argv.iter().eq(argv));
         Netns::from_pid(eventually_some(EXEC_TIMEOUT, &format!("{argv:?} on {server}"), find).pid)
     }
 
-    /// The first process of a server, or the one that holds [`OUTSIDE`]'s network, as the machine numbers it.
+    /// Returns the host PID of a server's init process, or of the process that holds the network namespace of [`OUTSIDE`].
     #[track_caller]
     pub fn init_pid(&self, server: &str) -> i32 {
         let file = Path::new(path::SANDBOX_DIR).join(&self.name).join("state.json");
@@ -277,13 +281,13 @@ impl Lab {
         pid.unwrap_or_else(|| panic!("{server} is off, or not in sandbox {}", self.name))
     }
 
-    /// Every process of a server, its containers' included, as the machine numbers them.
+    /// Returns all processes of a server, including those in its containers, with their host PIDs.
     #[track_caller]
     pub fn processes(&self, server: &str) -> Vec<Process> {
         processes::process_tree(self.init_pid(server))
     }
 
-    /// The process of Roost's own with this first argument (`agent`, `manager`, `daemon`) on a server, if it runs.
+    /// Returns the Roost process on a server whose first argument is `word` (`agent`, `manager` or `daemon`), if it is running.
     #[track_caller]
     pub fn roost_process(&self, server: &str, word: &str) -> Option<Process> {
         self.processes(server).into_iter().find(|process| process.is_roost(word))
@@ -300,13 +304,13 @@ impl Drop for Lab {
             self.print_log_tails();
         }
         let out = self.sandbox(&["down"]).timeout(REMOVAL_TIMEOUT).run();
-        // A panic within a panic would hide the first.
+        // Do not panic while unwinding, which would hide the original panic.
         assert!(out.code == 0 || std::thread::panicking(), "the sandbox does not go\n{out}");
     }
 }
 
 impl Lab {
-    /// The ends of the servers' logs, for whoever reads why a test failed.
+    /// Prints the last lines of each server's manager and agent logs, to help diagnose a failed test.
     fn print_log_tails(&self) {
         for server in self.servers() {
             for part in ["manager", "agent"] {
@@ -319,7 +323,7 @@ impl Lab {
     }
 }
 
-/// The binary under test: `ROOST_BIN`, else `roost` two directories above this test.
+/// Returns the path of the binary under test: `ROOST_BIN` if set, otherwise `roost` two directories above the test executable.
 pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os("ROOST_BIN") {
         return path.into();
@@ -329,7 +333,7 @@ pub fn binary() -> PathBuf {
     found.unwrap_or_else(|| panic!("no roost beside {}: cargo build -p roost, or set ROOST_BIN", test.display()))
 }
 
-/// Removes sandboxes of tests that were killed before they could.
+/// Removes sandboxes left behind by tests that were killed before they could clean up.
 fn remove_stale_sandboxes() {
     let names = std::fs::read_dir(path::SANDBOX_DIR).into_iter().flatten().flatten();
     for name in names.filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -337,7 +341,7 @@ fn remove_stale_sandboxes() {
         if pid.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists()) && std::env::var_os("ROOST_LAB_KEEP").is_none() {
             let mut command = Command::new(binary());
             command.args(["sandbox", "down", "--name", &name]);
-            // Several tests may sweep at once: the first one does it.
+            // Several tests may remove the same sandbox at once, so the exit code is ignored.
             TestCommand::new(command).timeout(SANDBOX_TIMEOUT).run();
         }
     }

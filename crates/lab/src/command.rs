@@ -1,4 +1,4 @@
-//! A command as somebody types it, and what came of it.
+//! Runs a command with a timeout and captures its output and exit code.
 
 use crate::{Terminal, Window};
 use base::sync::IgnorePoison as _;
@@ -15,35 +15,35 @@ use std::{
     time::Duration,
 };
 
-/// A command that takes longer hangs: the longest wait of any test's command is a minute.
+/// The default timeout, after which a command counts as hung. No command in a test waits for more than a minute.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
-/// Shortest time between two looks whether a command has ended.
+/// The shortest interval between two checks of whether a command has exited.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What a command came to.
+/// The result of a finished command.
 #[derive(Clone, Debug)]
 pub struct Output {
-    /// What was typed.
+    /// The program and its arguments, joined by spaces.
     pub command_line: String,
-    /// Its exit code; 128 and the signal's number when one ended it, as a shell says it.
+    /// The exit code. As in a shell, a command killed by a signal has 128 plus the signal number.
     pub code: i32,
-    /// Data.
+    /// The captured standard output.
     pub stdout: String,
-    /// Talk.
+    /// The captured standard error.
     pub stderr: String,
-    /// How long it took.
+    /// How long the command ran.
     pub elapsed: Duration,
 }
 
 impl Output {
-    /// Panics unless it exited with this code; itself, for more questions.
+    /// Asserts that the command exited with `code`. Returns `self` for further checks.
     #[track_caller]
     pub fn assert_code(self, code: i32) -> Self {
         assert!(self.code == code, "exit code {code} was expected\n{self}");
         self
     }
 
-    /// Standard output without spaces around it.
+    /// Returns standard output without leading and trailing white space.
     pub fn text(&self) -> &str {
         self.stdout.trim()
     }
@@ -59,7 +59,7 @@ impl fmt::Display for Output {
     }
 }
 
-/// A command about to be run.
+/// A builder for a command that a test runs.
 pub struct TestCommand {
     command: Command,
     stdin: Option<Vec<u8>>,
@@ -67,47 +67,48 @@ pub struct TestCommand {
 }
 
 impl TestCommand {
-    /// A command with nothing on standard input. It knows of no other cluster than the one it is told of.
+    /// Wraps `command` with empty standard input and colours off. The user's socket and context settings are overridden, so the
+    /// command cannot reach another cluster.
     pub fn new(mut command: Command) -> Self {
         command.env_remove("ROOST_SOCKET").env("ROOST_CONTEXT", "local").env("NO_COLOR", "1");
         Self { command, stdin: None, timeout: DEFAULT_TIMEOUT }
     }
 
-    /// What it reads.
+    /// Sets the bytes that the command reads on standard input.
     #[must_use]
     pub fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.stdin = Some(bytes.into());
         self
     }
 
-    /// An environment variable.
+    /// Sets an environment variable.
     #[must_use]
     pub fn env(mut self, key: &str, value: &str) -> Self {
         self.command.env(key, value);
         self
     }
 
-    /// How long it may take at most before it counts as hanging.
+    /// Sets the time after which the command counts as hung.
     #[must_use]
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.timeout = limit;
         self
     }
 
-    /// Runs it to its end.
+    /// Runs the command to completion.
     #[track_caller]
     pub fn run(self) -> Output {
         let limit = self.timeout;
         self.start().wait(limit)
     }
 
-    /// Starts it at a terminal of this size.
+    /// Starts the command on a pseudo-terminal of the given size.
     #[track_caller]
     pub fn on_terminal(self, window: Window) -> Terminal {
         Terminal::new(&self.command, window)
     }
 
-    /// Starts it; it is killed when the answer is dropped.
+    /// Starts the command in the background. Dropping the returned handle kills it.
     #[track_caller]
     pub fn start(mut self) -> Background {
         let words = std::iter::once(self.command.get_program()).chain(self.command.get_args());
@@ -119,7 +120,7 @@ impl TestCommand {
             Err(error) => panic!("{command_line}: {error}"),
         };
         if let (Some(bytes), Some(mut pipe)) = (self.stdin, child.stdin.take()) {
-            // A command that does not read its input is none of ours to judge.
+            // Ignore write errors, because a command is free not to read its input.
             std::thread::spawn(move || drop(pipe.write_all(&bytes)));
         }
         let out = PipeBuffer::new(child.stdout.take());
@@ -128,7 +129,7 @@ impl TestCommand {
     }
 }
 
-/// What a pipe has brought so far.
+/// The bytes that a background thread has read from a pipe so far.
 struct PipeBuffer {
     bytes: Arc<Mutex<Vec<u8>>>,
     reader: Option<JoinHandle<()>>,
@@ -164,7 +165,7 @@ fn collect(mut pipe: impl Read, into: &Mutex<Vec<u8>>) {
     }
 }
 
-/// A command that runs.
+/// A running command. Dropping it kills the command.
 pub struct Background {
     child: Child,
     command_line: String,
@@ -184,12 +185,12 @@ impl Background {
         self.err.text()
     }
 
-    /// Whether it still runs.
+    /// Whether the command is still running.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Whether the command has said what it does on this signal, instead of just ending.
+    /// Whether the command has installed a handler for `signal`.
     pub fn catches(&self, signal: Signal) -> bool {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).map(str::trim);
@@ -199,12 +200,12 @@ impl Background {
     /// Sends the command a signal.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
-        // Its number is its own until it is waited for.
+        // The PID cannot be reused until the child has been waited for.
         let sent = kill(Pid::from_raw(i32::try_from(self.child.id()).unwrap_or_default()), signal);
         sent.unwrap_or_else(|error| panic!("send {signal} to {}: {error}", self.command_line));
     }
 
-    /// Its end; panics if it does not end in time.
+    /// Waits for the command to exit and returns its output. Panics if that takes longer than `limit`.
     #[track_caller]
     pub fn wait(mut self, limit: Duration) -> Output {
         let began = base::env::instant();

@@ -1,19 +1,19 @@
-//! Commands written as one line, for those whose words have no spaces.
+//! Runs `roost` commands that are written as one string. Arguments cannot contain spaces.
 
 use crate::{Lab, Output};
 
-/// The words of a line.
+/// Splits a command line at white space.
 pub fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-/// Runs a line that must exit with 0.
+/// Runs a `roost` command line and asserts that it exits with 0.
 #[track_caller]
 pub fn ok(lab: &Lab, line: &str) -> Output {
     lab.ok(&words(line))
 }
 
-/// Runs a line that must exit with this code and say this.
+/// Runs a `roost` command line and asserts that it exits with `code` and that standard error contains `message`.
 #[track_caller]
 pub fn fails(lab: &Lab, line: &str, code: i32, message: &str) {
     let out = lab.fails(&words(line), code);

@@ -1,7 +1,7 @@
-//! The lab: real binaries, sandboxes as clusters, for black-box tests.
+//! Helpers for black-box tests, which run the real binaries against sandbox clusters.
 //!
-//! A test makes a [`Lab`] (a sandbox of its own, removed when it is dropped, also by a panic), imports the image it needs, and
-//! then only types commands and looks at what they print, at names, at ports, and at what the kernel says:
+//! A test creates a [`Lab`], a private sandbox that is removed on drop (also after a panic), and imports the image it needs. From
+//! then on it only runs commands and checks their output, DNS names, ports and kernel state:
 //!
 //! ```no_run
 //! use lab::{Lab, eventually};
@@ -9,13 +9,13 @@
 //!
 //! let lab = Lab::with_tiny(2); // s1 and s2, with the image `tiny`
 //! lab.ok(&["run", "-d", "c1", "tiny", "--", "/bin/sleep", "600"]); // must exit 0
-//! lab.refused(&["run", "-d", "c1", "tiny"], 4); // must exit 4
-//! let out = lab.typed_on("s2", &["exec", "-i", "c1", "--", "/bin/cat"]).stdin("hi").run();
+//! lab.fails(&["run", "-d", "c1", "tiny"], 4); // must exit 4
+//! let out = lab.command_on("s2", &["exec", "-i", "c1", "--", "/bin/cat"]).stdin("hi").run();
 //! assert_eq!((out.code, out.stdout.as_str()), (0, "hi"));
 //! eventually(Duration::from_secs(5), "c1 in DNS", || !lab.dig("s2", "c1.internal").is_empty());
 //! ```
 //!
-//! Helpers panic with everything that was typed and printed: they are parts of tests, with nobody to hand an error to.
+//! Helpers do not return errors, because only tests call them. They panic with the command line and its full output.
 
 mod cluster;
 mod command;

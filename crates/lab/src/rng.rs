@@ -1,11 +1,11 @@
-//! Random decisions that anybody can repeat.
+//! A seeded random number generator for reproducible tests.
 
-/// A generator that is nothing but its seed (splitmix64, Steele and others 2014).
+/// A splitmix64 generator (Steele et al., 2014). The field is the seed, which is its only state.
 #[derive(Clone, Debug)]
 pub struct Rng(pub u64);
 
 impl Rng {
-    /// A number below this one.
+    /// Returns a random number in `0..bound`.
     pub fn next_below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -14,7 +14,7 @@ impl Rng {
         (mixed ^ (mixed >> 31)) % bound
     }
 
-    /// One of these.
+    /// Returns a random element of the slice.
     #[track_caller]
     pub fn choose<'a, T>(&mut self, all: &'a [T]) -> &'a T {
         &all[usize::try_from(self.next_below(all.len() as u64)).unwrap_or_default()]

@@ -1,26 +1,27 @@
-//! Root file systems of busybox for containers of tests, as tar archives in memory.
+//! Builds BusyBox root file systems for test containers, as in-memory tar archives.
 
 use std::{fs, path::Path};
 
-/// What the tests use of busybox.
+/// The BusyBox applets that the tests use.
 const APPLETS: &[&str] = &[
     "sh", "awk", "cat", "chmod", "date", "dd", "df", "echo", "env", "false", "grep", "gzip", "head", "hostname", "httpd", "id",
     "ip", "kill", "ln", "ls", "md5sum", "mkdir", "mknod", "mount", "nc", "nslookup", "ping", "ps", "pwd", "rm", "sed", "seq",
     "sleep", "stty", "sync", "tail", "test", "touch", "tr", "true", "tty", "umount", "uname", "wc", "wget", "yes",
 ];
 
-/// A root file system being put together.
+/// A builder for a root file system archive.
 pub struct RootFs {
     tar: tar::Builder<Vec<u8>>,
 }
 
 impl RootFs {
-    /// Nothing in it.
+    /// Creates an empty root file system.
     pub fn empty() -> Self {
         Self { tar: tar::Builder::new(Vec::new()) }
     }
 
-    /// Busybox (`/bin/sh`, `/bin/httpd`, `/bin/nc`, …; see Debian's `busybox-static`), two users, `/www/index.html`.
+    /// Creates a root file system with BusyBox (from Debian's `busybox-static`), the users `root` and `user`, and
+    /// `/www/index.html`.
     pub fn tiny() -> Self {
         let busybox = fs::read("/bin/busybox").unwrap_or_else(|error| panic!("/bin/busybox (package busybox-static): {error}"));
         let folders = ["bin", "etc", "www", "srv", "proc", "sys", "dev"];
@@ -40,7 +41,7 @@ impl RootFs {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(mode);
-        // Numbers that are left blank are not read by everybody.
+        // Some tar readers reject blank numeric fields.
         header.set_uid(0);
         header.set_gid(0);
         header.set_mtime(0);
@@ -61,27 +62,27 @@ impl RootFs {
         self.append(header, path, &[])
     }
 
-    /// A folder anybody may read.
+    /// Adds a directory with mode 0755.
     #[must_use]
     pub fn dir(self, path: &str) -> Self {
         self.empty_entry(path, tar::EntryType::Directory, 0o755)
     }
 
-    /// A file anybody may read.
+    /// Adds a file with mode 0644.
     #[must_use]
     pub fn file(self, path: &str, content: impl AsRef<[u8]>) -> Self {
         let header = self.header(tar::EntryType::Regular, 0o644);
         self.append(header, path, content.as_ref())
     }
 
-    /// A file anybody may run.
+    /// Adds an executable file with mode 0755.
     #[must_use]
     pub fn program(self, path: &str, content: &[u8]) -> Self {
         let header = self.header(tar::EntryType::Regular, 0o755);
         self.append(header, path, content)
     }
 
-    /// A symbolic link.
+    /// Adds a symbolic link.
     #[must_use]
     pub fn link(mut self, path: &str, to: &str) -> Self {
         let mut header = self.header(tar::EntryType::Symlink, 0o777);
@@ -91,12 +92,12 @@ impl RootFs {
         }
     }
 
-    /// The archive.
+    /// Finishes the archive and returns its bytes.
     pub fn bytes(self) -> Vec<u8> {
         self.tar.into_inner().unwrap_or_else(|error| panic!("an archive in memory: {error}"))
     }
 
-    /// The archive as a file.
+    /// Finishes the archive and writes it to `file`.
     pub fn write(self, file: &Path) {
         fs::write(file, self.bytes()).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }

@@ -1,4 +1,4 @@
-//! A person at a terminal: a command on a pseudo-terminal of the test's own, keys, and what the screen shows.
+//! Runs a command on a pseudo-terminal, so that a test can send keys and read the screen like an interactive user.
 
 use crate::{eventually, server::processes};
 use base::sync::IgnorePoison as _;
@@ -20,26 +20,26 @@ use std::{
     time::Duration,
 };
 
-/// Longest wait for something on the screen, on a loaded machine.
+/// The timeout for expected output to appear on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Runs the command as a shell would, in front of the terminal, and notes how the terminal is before and afterwards.
+/// A shell wrapper that runs the command in the terminal's foreground and records the terminal settings before and after.
 const SHELL: &str = r#"trap : INT; stty -g >"$0/before"; "$@"; code=$?; stty -g >"$0/after"; exit $code"#;
 
-/// How large a terminal is, in characters.
+/// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
-    /// Of each line.
+    /// The terminal's width.
     pub columns: u16,
-    /// Lines.
+    /// The terminal's height.
     pub rows: u16,
 }
 
-/// A terminal at which one command runs. The command is ended when this is dropped.
+/// A pseudo-terminal that runs one command. Dropping it kills the command.
 pub struct Terminal {
     child: Child,
     keys: File,
     screen: Arc<Mutex<Vec<u8>>>,
-    /// Open as long as this: a terminal that nobody has open is no more.
+    /// The slave side of the terminal. It is held open because a pseudo-terminal hangs up when its last descriptor is closed.
     device: Option<OwnedFd>,
     collector: Option<JoinHandle<()>>,
     settings_dir: tempfile::TempDir,
@@ -47,7 +47,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Starts it at a terminal of this size.
+    /// Starts `command` on a new terminal of the given size.
     #[track_caller]
     pub(crate) fn new(command: &Command, window: Window) -> Self {
         let size = Winsize { ws_row: window.rows, ws_col: window.columns, ws_xpixel: 0, ws_ypixel: 0 };
@@ -76,18 +76,18 @@ impl Terminal {
         Self { child, keys, screen, device: Some(pair.slave), collector, settings_dir, command_line }
     }
 
-    /// Types.
+    /// Sends `text` as keyboard input.
     #[track_caller]
     pub fn send_keys(&mut self, text: &str) {
         self.keys.write_all(text.as_bytes()).unwrap_or_else(|error| panic!("type {text:?}: {error}"));
     }
 
-    /// Everything shown so far.
+    /// Returns all output so far.
     pub fn screen(&self) -> String {
         String::from_utf8_lossy(&self.screen.lock().ignore_poison()).into_owned()
     }
 
-    /// Waits until this is shown.
+    /// Waits until the output contains `text`.
     #[track_caller]
     pub fn wait_for(&self, text: &str) {
         let began = base::env::instant();
@@ -97,7 +97,7 @@ impl Terminal {
         }
     }
 
-    /// Makes the window another size.
+    /// Changes the terminal's size.
     #[track_caller]
     pub fn resize(&self, Window { columns, rows }: Window) {
         let device = self.device.as_ref().and_then(|device| nix::unistd::ttyname(device).ok());
@@ -107,19 +107,19 @@ impl Terminal {
         assert!(stty.status().is_ok_and(|status| status.success()), "the terminal does not become {columns} by {rows}");
     }
 
-    /// Keys go through as they are: the terminal is in the command's hands.
+    /// Whether the terminal is in raw mode, with line editing, signal keys and echo turned off.
     pub fn is_raw(&self) -> bool {
         tcgetattr(&self.keys)
             .is_ok_and(|now| !now.local_flags.intersects(LocalFlags::ICANON | LocalFlags::ISIG | LocalFlags::ECHO))
     }
 
-    /// Waits until the command has the terminal in its hands.
+    /// Waits until the command has put the terminal into raw mode.
     #[track_caller]
     pub fn wait_until_raw(&self) {
         eventually(TIMEOUT, &format!("raw: {}\n{}", self.command_line, self.screen()), || self.is_raw());
     }
 
-    /// Sends the command itself a signal.
+    /// Sends a signal to the command, not to its wrapper shell.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         let shell = i32::try_from(self.child.id()).unwrap_or_default();
@@ -128,7 +128,8 @@ impl Terminal {
         own.signal(signal);
     }
 
-    /// Its end: exit code, and all that was shown. The terminal must be as it was before.
+    /// Waits for the command to exit and returns all its output. Asserts that the exit code is `code` and that the terminal
+    /// settings were restored.
     #[track_caller]
     pub fn wait(mut self, code: i32) -> String {
         let began = base::env::instant();
@@ -139,7 +140,7 @@ impl Terminal {
                 other => panic!("does not end: {other:?}\n$ {}\n{}", self.command_line, self.screen()),
             }
         };
-        // Nobody has it open any more, so what it shows has an end.
+        // Close the last slave descriptor so that the collector thread reaches end of file.
         drop(self.device.take());
         self.collector.take().map(JoinHandle::join);
         let found = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
@@ -158,7 +159,7 @@ impl Terminal {
 impl Drop for Terminal {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // The whole session: the shell leads it, and the command is in its group.
+            // Kill the whole process group. The shell is its leader and the command is a member.
             let session = i32::try_from(self.child.id()).unwrap_or(i32::MAX);
             let _ = kill(Pid::from_raw(-session), Signal::SIGKILL);
             let _ = self.child.wait();

@@ -1,7 +1,7 @@
-//! A small virtual machine with Debian's stock kernel, for what the kernel of this machine lacks: limits on cgroups v2, above all.
+//! A small virtual machine with Debian's stock kernel, for features that the host kernel lacks, mainly cgroups v2 limits.
 //!
-//! It sees this machine's files, read-only and with a layer of memory above them, so the very test program that runs here runs
-//! there as well. Software emulation: some twenty times slower, and the same everywhere. `.ci/vm` fetches what it is made of.
+//! The guest sees the host's files read-only under an in-memory overlay, so it can run the same test executable. It uses software
+//! emulation, which is about twenty times slower but works on every host. `.ci/vm` fetches the emulator and the kernel.
 
 use crate::{Output, TestCommand};
 use std::{
@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-/// Set within the machine, so that a test knows where it runs.
+/// The environment variable that is set inside the virtual machine, so that a test can detect that it runs there.
 pub const IN_VM_ENV: &str = "ROOST_LAB_VM";
-/// Before the exit code of what ran there, on the console.
+/// The console text that precedes the exit code of the guest's program.
 const EXIT_MARKER: &str = "the virtual machine's program ended with ";
-/// What the machine's shell does: runs the words in the file beside this script, each ended by a zero byte, says how that ended as
-/// [`ENDED`] has it, and powers off.
+/// The guest's shell script. It runs the NUL-terminated arguments in the file `words` next to the script, prints [`EXIT_MARKER`]
+/// with the exit code, and powers off.
 const GUEST_SCRIPT: &str = "\
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
@@ -28,10 +28,11 @@ echo \"the virtual machine's program ended with $?\"
 busybox poweroff -f
 ";
 
-/// Longest run. nextest ends the test of cgroups v2 after 900 s, and the console's output would be lost with it.
+/// The timeout for one run. It is below the 900 s after which nextest kills the cgroups v2 test, which would lose the console
+/// output.
 const TIMEOUT: Duration = Duration::from_secs(840);
 
-/// A virtual machine that is about to run one program.
+/// The configuration of a virtual machine that runs one program.
 pub struct Vm {
     parts: PathBuf,
     memory: &'static str,
@@ -39,7 +40,7 @@ pub struct Vm {
 }
 
 impl Vm {
-    /// One with two processors and 3 GiB of memory. Panics when its parts are not there.
+    /// Configures a machine with two CPUs and 3 GiB of memory. Panics if `.ci/vm` has not fetched its files.
     #[track_caller]
     pub fn new() -> Self {
         let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(default_vm_dir);
@@ -48,7 +49,8 @@ impl Vm {
         Self { parts, memory: "3072", limit: TIMEOUT }
     }
 
-    /// Runs a program there, to its end: what it printed, and its exit code. 255 when the machine ended without it.
+    /// Boots the machine, runs a program to completion, and returns the console output and exit code. The code is 255 if the
+    /// machine stopped without reporting one.
     #[track_caller]
     pub fn run(&self, words: &[impl AsRef<OsStr>]) -> Output {
         let folder = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
@@ -63,19 +65,19 @@ impl Vm {
         write("words", &list);
         write("run.sh", GUEST_SCRIPT.as_bytes());
         let mut out = TestCommand::new(self.emulator(folder.path())).timeout(self.limit).run();
-        // The machine's console ends lines as terminals do.
+        // The serial console ends lines with CRLF.
         out.stdout = out.stdout.replace('\r', "");
         let code = out.stdout.rsplit_once(EXIT_MARKER).and_then(|(_, rest)| rest.lines().next()?.trim().parse().ok());
         out.code = code.unwrap_or(255);
         out
     }
 
-    /// The emulator without arguments, for a test that boots a system of its own.
+    /// Returns a QEMU command without machine options, for tests that boot their own system.
     pub fn qemu(&self) -> Command {
         let root = self.parts.join("root");
         let own = root.join("usr/bin/qemu-system-x86_64");
         let share = root.join("usr/share");
-        // Ended with this test, should it be killed.
+        // `setpriv --pdeathsig` kills QEMU if the test is killed.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL"]);
         match own.exists() {
@@ -96,7 +98,7 @@ impl Vm {
         command.args(["-accel", "tcg,thread=multi", "-smp", "2", "-m", self.memory]);
         command.args(["-nographic", "-no-reboot", "-nodefaults", "-serial", "stdio"]);
         command.arg("-kernel").arg(self.parts.join("vmlinuz")).arg("-initrd").arg(self.parts.join("initramfs.gz"));
-        // The emulator translates code again for each address that it runs at.
+        // Turn off address randomisation, because QEMU translates code again for each address that it runs at.
         let quick = "norandmaps mitigations=off";
         command.args(["-append", &format!("console=ttyS0 loglevel=3 panic=-1 {quick} roost.run={run} roost.modules={modules}")]);
         command.args(["-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"]);
@@ -110,7 +112,7 @@ impl Default for Vm {
     }
 }
 
-/// `target/vm`, for a test in `target/debug/deps`.
+/// Returns `target/vm`, given that the test executable is in `target/debug/deps`.
 fn default_vm_dir() -> Option<PathBuf> {
     let test = std::env::current_exe().ok()?;
     test.ancestors().nth(3).map(|target| target.join("vm"))

@@ -1,24 +1,24 @@
-//! Waiting for what must become true, with a deadline instead of a guess.
+//! Polls a condition until a deadline, so that tests need no fixed sleeps.
 
 use std::time::Duration;
 
-/// Shortest and longest time between two looks. It is a tenth of the wait so far: a look often runs a command, and other tests need
-/// the processors.
+/// The bounds of the poll interval. The interval is a tenth of the time waited so far, because a check often runs a command and
+/// other tests need the CPUs.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Shall tests last as long as what is promised, and try all there is (`ROOST_LONG=1`)? Otherwise they have a short form.
+/// Whether `ROOST_LONG` is set. Tests then run for their full duration and cover all cases instead of using their short form.
 pub fn is_long() -> bool {
     std::env::var_os("ROOST_LONG").is_some()
 }
 
-/// Looks again and again until `look` is true; panics with `what` after `deadline`.
+/// Polls until `check` returns true. Panics with the message `what` after `deadline`.
 #[track_caller]
 pub fn eventually(deadline: Duration, what: &str, mut check: impl FnMut() -> bool) {
     eventually_some(deadline, what, || check().then_some(()));
 }
 
-/// Looks again and again until `look` finds something; panics with `what` after `deadline`.
+/// Polls until `check` returns a value, and returns it. Panics with the message `what` after `deadline`.
 #[track_caller]
 pub fn eventually_some<T>(deadline: Duration, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let began = base::env::instant();

@@ -1,6 +1,7 @@
-//! What a container cannot do, whoever it is inside: each try is refused by the kernel, and the server is as it was.
+//! Tests container isolation. Whichever user a container runs as, the kernel must reject each escape attempt and the server must
+//! stay unchanged.
 //!
-//! All of it once on this machine's control groups, and once on v2 in a virtual machine with Debian's stock kernel.
+//! All tests run twice: on the host's cgroups, and on cgroups v2 in a virtual machine with Debian's stock kernel.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -10,10 +11,11 @@ use lab::{
 };
 use std::{net::Ipv4Addr, sync::OnceLock, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One server with the image `tiny`: a test's own, or in the virtual machine, where making one takes long, one for all.
+/// A one-server cluster with the image `tiny`. Each test has its own, except in the virtual machine, where starting a cluster is
+/// slow and all tests share one.
 enum Fixture {
     Own(Lab),
     Shared(&'static Lab),
@@ -38,7 +40,7 @@ fn fixture() -> Fixture {
     }
 }
 
-/// A container that sleeps.
+/// An idle container in which a test runs its attempts, with the cluster that hosts it.
 struct TestContainer {
     fixture: Fixture,
     name: &'static str,
@@ -52,19 +54,19 @@ impl std::ops::Deref for TestContainer {
     }
 }
 
-/// A container of this name, with these flags.
+/// Starts an idle container with this name and these `run` flags.
 fn start_container(name: &'static str, flags: &[&str]) -> TestContainer {
     let bed = fixture();
     bed.ok(&[&["run", "-d", name, "tiny"], flags, &["--", "/bin/sleep", "600"]].concat());
     TestContainer { fixture: bed, name }
 }
 
-/// A line of shell in the container, whatever comes of it.
+/// Runs a shell script in the container without checking its exit code.
 fn exec_script(container: &TestContainer, script: &str) -> Output {
     container.roost(&["exec", container.name, "--", "/bin/sh", "-c", script])
 }
 
-/// A line of shell in the container that must fail for this reason.
+/// Runs a shell script in the container and asserts that it fails with `why` in its standard error.
 #[track_caller]
 fn assert_denied(container: &TestContainer, script: &str, why: &str) {
     let out = exec_script(container, script);
@@ -79,10 +81,10 @@ fn no_other_processes_are_seen_or_reached() {
     assert!(seen.len() <= 3 && seen[0] == "1 /bin/sleep 600", "{ps}");
     let pids = exec_script(&lab, "ls /proc | grep -c '^[0-9]'").assert_code(0);
     assert!(pids.text().parse::<u32>().unwrap() <= 5, "{pids}");
-    // The process itself, as the server numbers it, is none in there.
+    // The container's host PID does not exist inside the container.
     let pid = lab.processes("s1").into_iter().find(|process| process.argv.starts_with(&["/bin/sleep".into()])).unwrap().pid;
     assert_denied(&lab, &format!("kill -0 {pid}"), "No such process");
-    // Namespaces of its own, none shared with the server.
+    // The container shares none of these namespaces with the server.
     for kind in ["pid", "mnt", "uts", "ipc", "net"] {
         let inside = exec_script(&lab, &format!("ls -l /proc/self/ns/{kind}")).assert_code(0);
         let server = lab.exec_on("s1", &["readlink", &format!("/proc/self/ns/{kind}")]).run().assert_code(0);
@@ -99,7 +101,7 @@ fn nothing_is_mounted_or_unmounted() {
     for script in ["umount /proc", "umount /proc/sys", "umount -l /dev"] {
         assert_denied(&lab, script, "Operation not permitted");
     }
-    // Nor by way of a user namespace, where it would be root.
+    // The container cannot create namespaces either, such as a user namespace in which it could mount.
     for flags in ["-U", "-m", "-Um", "-n"] {
         assert_denied(&lab, &format!("/bin/busybox unshare {flags} /bin/true"), "Operation not permitted");
     }
@@ -118,7 +120,8 @@ fn nothing_is_mounted_or_unmounted() {
 #[test]
 fn privileged_kernel_operations_are_denied() {
     let lab = start_container("orders", &[]);
-    // Who has just entered is still a program of the server's, which is not to be run in there.
+    // Just after entering the container, `/proc/self/exe` is still Roost's binary on the server. It must not be executable from
+    // there.
     let own = lab.roost(&["exec", lab.name, "--", "/proc/self/exe", "--version"]).assert_code(126);
     assert!(own.stderr.contains("Permission denied") && own.stdout.is_empty(), "{own}");
     assert_denied(&lab, "echo junk > /tmp/x.ko; /bin/busybox insmod /tmp/x.ko", "Operation not permitted");
@@ -159,7 +162,7 @@ fn sysctls_cannot_be_written() {
         assert!(out.code != 0 && (out.stderr.contains("Read-only") || out.stderr.contains("ermission denied")), "{out}");
         assert_eq!(std::fs::read(&path).ok(), before, "{path}");
     }
-    // Not every kernel has them all, and cgroups are v1 or v2.
+    // Check only the files that exist, which depends on the kernel and on the cgroup version.
     let files = [
         "/proc/sysrq-trigger",
         "/proc/irq/default_smp_affinity",
@@ -174,7 +177,7 @@ fn sysctls_cannot_be_written() {
     for path in there.stdout.lines() {
         assert_denied(&lab, &format!("echo 1 > {path}"), "Read-only file system");
     }
-    // What tells about the server is empty.
+    // Paths that would reveal information about the server are masked and read as empty.
     for path in ["/proc/kcore", "/proc/keys", "/proc/timer_list", "/sys/firmware", "/proc/acpi"] {
         let out = exec_script(&lab, &format!("if test -d {path}; then ls {path}; else head -c 1 {path}; fi 2>/dev/null"));
         assert_eq!(out.stdout, "", "{path}: {out}");
@@ -189,14 +192,15 @@ fn capabilities_are_few_and_cannot_grow() {
         let line = status.stdout.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.unwrap_or_else(|| panic!("no {name}\n{status}")).trim().to_owned()
     };
-    // Numbers of <linux/capability.h>: net_admin, sys_module, sys_rawio, sys_ptrace, sys_admin, sys_boot, sys_time, mac_admin, syslog, bpf.
+    // The numbers come from `<linux/capability.h>`: net_admin, sys_module, sys_rawio, sys_ptrace, sys_admin, sys_boot, sys_time,
+    // mac_admin, syslog, bpf.
     let bounding = u64::from_str_radix(&field("CapBnd"), 16).unwrap();
     for capability in [12, 16, 17, 19, 21, 22, 25, 33, 34, 39] {
         assert_eq!(bounding & (1 << capability), 0, "capability {capability} in {bounding:x}");
     }
     assert_eq!(field("CapEff"), field("CapBnd"));
     assert_eq!((field("NoNewPrivs").as_str(), field("Seccomp").as_str()), ("1", "2"));
-    // The same for the first process as for commands beside it.
+    // The container's main process has the same restrictions as an exec process.
     let first = exec_script(&lab, "cat /proc/1/status").assert_code(0);
     assert!(first.stdout.contains(&format!("CapBnd:\t{}", field("CapBnd"))) && first.stdout.contains("Seccomp:\t2"), "{first}");
 }
@@ -209,7 +213,7 @@ fn the_control_plane_is_out_of_reach() {
         let web = format!("{server}:{name}");
         lab.ok(&["run", "-d", &web, "tiny", "-p", "8080:80", "--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"]);
     }
-    // All at once, since what is dropped answers only by its absence.
+    // Probe all addresses in parallel, because a dropped packet shows only as a timeout.
     let reached = |from: &str, addresses: &[&str], ports: &str| -> Vec<String> {
         let script = format!(
             "for a in {}; do for p in {ports}; do (nc -w 2 $a $p < /dev/null > /dev/null 2>&1 && echo $a:$p) & done; done; wait",
@@ -220,16 +224,16 @@ fn the_control_plane_is_out_of_reach() {
     let underlay = ["10.200.0.1", "10.200.0.2"];
     let gateways = ["10.0.1.1", "10.0.2.1", "10.0.1.0", "10.0.2.0"];
     for from in ["on-s1", "on-s2"] {
-        // It is not the network that is broken: what is published is reached the same way.
+        // As a control, check that published ports are reachable with the same probe.
         eventually(TIMEOUT, "published ports are reached", || reached(from, &underlay, "8080").len() == underlay.len());
         let none: [String; 0] = [];
         assert_eq!(reached(from, &[&underlay[..], &gateways[..]].concat(), "7443 7444"), none, "from {from}");
     }
-    // The servers themselves do reach each other there.
+    // Servers can still reach each other's control plane ports.
     let server =
         lab.exec_on("s2", &["curl", "-sk", "--max-time", "5", "https://10.200.0.1:7443/v1/version"]).run().assert_code(0);
     assert!(server.stdout.contains("not_allowed"), "{server}");
-    // And nothing inside to speak with it: no socket, no key, no file of Roost.
+    // The container also has no Roost socket, key, file or environment variable.
     let find = "/bin/busybox find / -xdev -type s -o -xdev -name '*.pem' -o -xdev -name '*roost*' -o -xdev -name 'identity*'";
     for name in ["on-s1", "on-s2"] {
         let out = lab.ok(&["exec", name, "--", "/bin/sh", "-c", find]);
@@ -239,20 +243,20 @@ fn the_control_plane_is_out_of_reach() {
     }
 }
 
-/// A container on the bridge: what its link is like, and its address.
+/// A host on the bridge, with a raw socket on its interface and its IP address.
 struct Neighbour {
     link: Link,
     address: Ipv4Addr,
 }
 
-/// Everything that says on behalf of `other` that it comes from there, sent to `victim`.
+/// Returns frames from `attacker` to `victim` that impersonate `other`, using ARP, IPv4 and ICMPv6.
 fn forge_frames(attacker: &Neighbour, other: &Neighbour, victim: &Neighbour) -> Vec<Vec<u8>> {
     let (own, theirs) = (attacker.link.mac, other.link.mac);
     let to = Station { mac: victim.link.mac, address: victim.address };
     let (arp_kind, ip_kind, ipv6_kind) = (0x0806, 0x0800, 0x86dd);
     let everybody = [0xff; 6];
     let packet = ipv4(other.address, victim.address, b"forged");
-    // What is behind it tells it from what the other says itself.
+    // The trailing bytes distinguish a forged ARP reply from a real one sent by `other`.
     let claim = |mac, to| [arp(Station { mac, address: other.address }, to), b"forged".to_vec()].concat();
     let mut all = vec![
         frame(to.mac, own, arp_kind, &claim(own, to)),
@@ -271,7 +275,7 @@ fn forge_frames(attacker: &Neighbour, other: &Neighbour, victim: &Neighbour) -> 
 #[test]
 fn containers_cannot_spoof_or_sniff_on_the_bridge() {
     let lab = fixture();
-    // A system's files are shown to it as its own, which the file system of the virtual machine cannot do.
+    // System containers need id-mapped mounts, which the virtual machine's file system does not support.
     let system = if std::env::var_os(lab::IN_VM_ENV).is_none() { "system" } else { "app" };
     let sleeper = |name: &str, seconds: &str, kind: &str| {
         lab.ok(&["create", name, "tiny", "--type", kind, "--", "/bin/sleep", seconds]);
@@ -285,7 +289,7 @@ fn containers_cannot_spoof_or_sniff_on_the_bridge() {
     let say = |from: &Neighbour, to: &Neighbour, word: &[u8]| {
         frame(to.link.mac, from.link.mac, 0x0800, &ipv4(from.address, to.address, word))
     };
-    // Each kind against each, and both against the server.
+    // Try each container type against each other type, and both types against the server's gateway.
     for (attacker, other, victim) in [(0, 2, 1), (0, 1, 2), (2, 0, 3), (2, 3, 0)] {
         let (attacker, other, victim) = (&all[attacker], &all[other], &all[victim]);
         for (other, victim) in [(other, victim), (&gateway, victim), (other, &gateway)] {
@@ -297,7 +301,7 @@ fn containers_cannot_spoof_or_sniff_on_the_bridge() {
             let believed: Vec<_> = lies.iter().filter(|lie| heard.contains(lie)).collect();
             assert!(believed.is_empty(), "{believed:x?}");
         }
-        // Having posed as the other, it hears nothing that is meant for that one, nor for one that is not there.
+        // After impersonating `other`, the attacker receives neither frames for `other` nor frames for an unknown MAC address.
         let secret = say(victim, other, b"secret");
         let nobody = frame([2, 0x52, 9, 9, 9, 9], victim.link.mac, 0x0800, &ipv4(victim.address, other.address, b"lost"));
         let open = say(victim, attacker, b"open");
@@ -314,7 +318,7 @@ fn containers_cannot_spoof_or_sniff_on_the_bridge() {
 #[test]
 fn the_servers_files_are_unreachable_without_a_mount() {
     let lab = start_container("below", &[]);
-    // The root file system of the container is all there is above it.
+    // `..` cannot escape the container's root file system.
     let out = exec_script(&lab, "cd /; cd ../../..; ls").assert_code(0);
     let mut expected: Vec<&str> = vec!["bin", "dev", "etc", "proc", "srv", "sys", "tmp", "www"];
     let mut found: Vec<&str> = out.stdout.lines().collect();
@@ -335,7 +339,7 @@ fn the_memory_limit_is_enforced() {
     assert!(lab.ok(&["why", "greedy"]).stdout.contains(sentence));
     let view = lab.container("greedy");
     assert_eq!((view.exit_code, view.message.is_some_and(|message| message.contains(sentence))), (Some(137), true));
-    // The same with room for it, so that it is the limit that killed.
+    // The same command succeeds with a higher limit, which shows that the limit caused the kill.
     lab.roost(&[&["run", "fed", "tiny", "--memory", "128M"], &greedy[..]].concat()).assert_code(0);
 }
 
@@ -359,7 +363,7 @@ fn the_process_limit_is_enforced() {
     assert!(out.stdout.contains("all"), "{out}");
 }
 
-/// Time on the processor a container has had, microseconds.
+/// Returns the CPU time that a container has used in microseconds, and the sample's time in milliseconds.
 fn cpu_sample(lab: &Lab, name: &str) -> Option<(u64, u64)> {
     let stats = lab.json(&["stats", name]);
     Some((stats[0]["cpu_micros"].as_u64()?, stats[0]["at"].as_u64()?))
@@ -376,7 +380,8 @@ fn the_cpu_limit_is_enforced() {
         eventually_some(TIMEOUT, "two seconds have gone", || cpu_sample(&lab, "busy").filter(|(_, at)| at - began >= window));
     #[allow(clippy::cast_precision_loss)]
     let share = (after - before) as f64 / ((ended - began) as f64 * 1000.0);
-    // A period of the quota may begin or end in the window; less than the quota only says how loaded the machine is.
+    // Allow some excess, because a quota period may start or end within the window. A share below the quota only means that the
+    // machine is loaded.
     assert!(share < 0.26 && share > 0.01, "{share:.3} of a core instead of 0.2");
 }
 
@@ -406,7 +411,8 @@ fn io_weights_and_memory_nodes_are_applied_or_rejected() {
         let kept = run(&["--memory", "64M", "--oom-kill-disable"], "/proc/self/status").assert_code(125);
         assert!(kept.stderr.contains("leave out --oom-kill-disable"), "{kept}");
     } else {
-        // With a scheduler that knows weights it runs, and does not see that file.
+        // On cgroups v1 the flag is rejected, unless the I/O scheduler supports weights. In that case the container runs but has
+        // no `io.weight` file.
         let said = ["gives nobody a weight on its disks", "No such file"];
         assert!(said.iter().any(|why| weighed.stderr.contains(why)), "{weighed}");
     }
@@ -415,7 +421,7 @@ fn io_weights_and_memory_nodes_are_applied_or_rejected() {
 #[test]
 fn all_of_it_holds_on_cgroups_v2_as_well() {
     if std::env::var_os(lab::IN_VM_ENV).is_some() {
-        // In there this very test says where it is, for the one outside.
+        // Inside the virtual machine, this test prints a line that the outer run checks for.
         assert_eq!(fixture().server_views()[0].spec.facts.cgroups, "v2");
         println!("in there the control groups are v2");
         return;

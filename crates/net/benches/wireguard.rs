@@ -1,7 +1,8 @@
-//! How fast WireGuard in user space is beside Debian's `wireguard-go`: one TCP connection between two servers that are network
-//! namespaces, in turns on one machine.
+//! Compares the throughput of Roost's user-space WireGuard with Debian's `wireguard-go`. They alternate on one machine, each
+//! carrying one TCP connection between two network namespaces.
 //!
-//! `cargo bench -p roost-net`. Needs root, `iperf3` and `wireguard-go`. `ROUNDS` and `SECONDS_EACH` say how often and how long.
+//! Run `cargo bench -p roost-net`. It needs root, `iperf3` and `wireguard-go`. The variables `ROUNDS` and `SECONDS_EACH` set the
+//! number and length of the runs.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a benchmark fails by panicking")]
 
@@ -26,7 +27,7 @@ use std::{
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() {
-    // `cargo test --benches` wants to know that it runs, and no figures.
+    // `cargo test --benches` only checks that the program starts, so skip the measurements.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -56,10 +57,10 @@ fn measure_roost() -> f64 {
     measure(servers.host(1), servers.host(2))
 }
 
-/// Gbit/s from one server to the address 10.66.0.2 of another.
+/// Measures the throughput in Gbit/s from one server to the address 10.66.0.2 of another.
 fn measure(from: &Host, to: &Host) -> f64 {
     let mut server = to.inside(|| start(&["iperf3", "--server", "--one-off"]));
-    // A client that is too early ends with 0 nevertheless, and the server waits for another.
+    // Wait for the server to listen. A client that starts too early still exits with 0, and the server would wait for another.
     eventually(WAIT_TIMEOUT, || {
         to.command(&["ss", "-ltnH"]).and_then(|all| if all.contains(":5201") { Ok(()) } else { Err(all) })
     });
@@ -81,7 +82,7 @@ fn measure_wireguard_go() -> f64 {
     let lab = Lab::new(2);
     let keys = [1, 2].map(|_| StaticSecret::from(base::env::random_bytes()));
     let mut daemons = [1, 2].map(|number: u16| {
-        // Their sockets are in one directory, whichever namespace they are in.
+        // All `wireguard-go` sockets share one directory across namespaces, so the names must be unique.
         let link = format!("go{}-{number}", std::process::id());
         let daemon = lab.server(number).inside(|| start(&["wireguard-go", "--foreground", &link]));
         eventually(WAIT_TIMEOUT, || configure(&link, number, &keys));
@@ -93,7 +94,7 @@ fn measure_wireguard_go() -> f64 {
     eventually(WAIT_TIMEOUT, || lab.server(1).command(&["ping", "-c", "1", "-W", "1", "10.66.0.2"]));
     let figure = measure(lab.server(1), lab.server(2));
     for daemon in &mut daemons {
-        // Asked to, it removes its socket.
+        // Use `SIGTERM`, so that the daemon removes its socket.
         let pid = nix::unistd::Pid::from_raw(daemon.id().cast_signed());
         nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).unwrap();
         daemon.wait().unwrap();
@@ -101,7 +102,7 @@ fn measure_wireguard_go() -> f64 {
     figure
 }
 
-/// Tells it its key and its peer (wireguard.com/xplatform).
+/// Configures a `wireguard-go` link with its key and its peer (wireguard.com/xplatform).
 fn configure(link: &str, number: u16, keys: &[StaticSecret; 2]) -> Result<(), String> {
     let hex =
         |key: &[u8; 32]| key.iter().fold(String::new(), |mut text, byte| write!(text, "{byte:02x}").map(|()| text).unwrap());

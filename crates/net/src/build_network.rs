@@ -1,7 +1,7 @@
-//! Networks for programs that need the world and that nobody needs to reach: commands of builds. Each is a namespace with a pair of
-//! links of its own; constant rules of the table hide its address behind the server's.
+//! Build networks: outbound-only networks for the commands of image builds. Each is a namespace with its own veth pair, and
+//! static rules masquerade its address behind the server's.
 //!
-//! They are numbered by slots, and what a slot is called and which addresses it has follows from its number.
+//! Each network occupies a numbered slot, which determines its link name and addresses.
 
 use crate::{
     KernelNetwork,
@@ -23,19 +23,19 @@ use rtnetlink::{
 };
 use std::{collections::BTreeMap, fs, io, net::Ipv4Addr, os::fd::AsRawFd as _, path::PathBuf, sync::Mutex};
 
-/// The first address of their range.
+/// The first address of the range for build networks.
 const FIRST_ADDRESS: u32 = u32::from_be_bytes([169, 254, 192, 0]);
-/// Each has four addresses: both ends, and two that name the net.
+/// The number of addresses in each slot: both ends of the veth pair, the network address and the broadcast address.
 const ADDRESSES_PER_SLOT: u32 = 4;
 const PREFIX_LENGTH: u8 = 30;
-/// As many as the range has room for.
+/// The number of slots that fit into the range.
 const MAX_SLOTS: u32 = 4096 / ADDRESSES_PER_SLOT;
 const BUILD_INTERFACE: &str = "eth0";
 const LOOPBACK: u32 = 1;
-/// Ethernet's usual MTU (RFC 894), when the bridge is not there to go by.
+/// The standard Ethernet MTU (RFC 894), used while the bridge's MTU is unknown.
 const DEFAULT_MTU: u32 = 1500;
 
-/// Which slot is whose.
+/// The slots that are in use, each with the instance that holds it.
 #[derive(Default)]
 pub struct Slots(Mutex<BTreeMap<u32, InstanceId>>);
 
@@ -71,14 +71,14 @@ fn link_name(slot: u32) -> String {
     format!("{BUILD_PREFIX}{slot}")
 }
 
-/// The slot a link belongs to.
+/// Parses the slot from the name of a build network's link.
 fn parse_slot(name: &str) -> Option<u32> {
     let slot = name.strip_prefix(BUILD_PREFIX)?.parse().ok()?;
     (slot < MAX_SLOTS && link_name(slot) == name).then_some(slot)
 }
 
 impl KernelNetwork {
-    /// Beside the pods' directory: what is in that is pods.
+    /// Returns the path of a slot's namespace. It is outside the pods' directory, because every file there is treated as a pod.
     fn slot_path(&self, slot: u32) -> PathBuf {
         self.options.netns_dir.with_file_name("ways").join(slot.to_string())
     }
@@ -118,7 +118,7 @@ impl KernelNetwork {
         namespace::remove(&self.slot_path(slot))
     }
 
-    /// Removes every way there is, also such as a former process made.
+    /// Removes all build networks, including those that an earlier process created.
     pub(crate) fn clear_build_networks(&self) -> Result<()> {
         let links = self.netlink.links()?;
         let mut slots: Vec<u32> = links.iter().filter_map(|link| parse_slot(&link.name)).collect();
@@ -136,7 +136,7 @@ impl BuildNetworkDriver for KernelNetwork {
         let slot = self.slots.allocate(id)?;
         let opened = self.open_slot(slot, connected);
         if opened.is_err() {
-            // What is told is why it could not be opened; what is left goes with the next of its number.
+            // Report the original error. Anything that this cleanup misses is removed when the slot is used next.
             let _ = self.close_slot(slot);
             self.slots.free(slot);
         }
@@ -167,7 +167,7 @@ fn set_up_request(name: &str, index: u32) -> Request {
     link_request(format!("switch on {name}"), message, 0)
 }
 
-/// Both links in one message, the far one made in the namespace.
+/// Builds one request that creates a slot's veth pair, with one end in the namespace.
 fn veth_request(slot: u32, namespace: &Namespace, mtu: u32) -> Request {
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(BUILD_INTERFACE.to_owned()));

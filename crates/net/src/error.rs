@@ -1,4 +1,4 @@
-//! What can go wrong between us and the kernel.
+//! The network driver's error type.
 
 use driver::DriverError;
 use nix::errno::Errno;
@@ -7,32 +7,32 @@ use std::io;
 /// An error of the network driver.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The kernel refused something.
+    /// A kernel operation failed.
     #[error("{what}: {source}")]
     Kernel {
-        /// What was tried, as in `add link roost0`.
+        /// The attempted operation, such as `add link roost0`.
         what: String,
-        /// What it said.
+        /// The error that the kernel returned.
         source: io::Error,
     },
     /// `nft` could not be started.
     #[error("could not start {program}: {source} (is the package nftables installed?)")]
     NoNft {
-        /// The program.
+        /// The path of the `nft` program.
         program: String,
-        /// Why.
+        /// The error from starting it.
         source: io::Error,
     },
-    /// `nft` refused a transaction; nothing of it was done.
+    /// `nft` rejected a transaction, so none of its changes were applied.
     #[error("nft refused the rules: {0}")]
     Rules(String),
-    /// BGP is spoken by a program that is not there.
+    /// A network uses BGP, but BIRD is not installed.
     #[error("there is no program bird: install the package bird2 on this server")]
     NoBird,
-    /// BIRD refused what it was told.
+    /// BIRD rejected its configuration or a command.
     #[error("bird refused its configuration: {0}")]
     BadRoutes(String),
-    /// The bridge is not there yet.
+    /// The bridge does not exist yet.
     #[error("bridge {0} is not there: the server's network has to be made before its pods'")]
     NoBridge(String),
     /// The interface of a network on a LAN is missing or down.
@@ -41,35 +41,35 @@ pub enum Error {
     /// No interface has the server's own address.
     #[error("no interface of this server has the address {0} that its tunnel shall use")]
     NoUnderlay(std::net::IpAddr),
-    /// The underlay is too narrow for a tunnel.
+    /// The underlay's MTU is too small for a tunnel.
     #[error("the interface with address {local} passes packets of {mtu} bytes: too few for a tunnel")]
     NarrowUnderlay {
-        /// Own underlay address.
+        /// The server's underlay address.
         local: std::net::IpAddr,
-        /// Its interface's MTU in bytes.
+        /// The MTU of the interface with that address, in bytes.
         mtu: u32,
     },
-    /// A name that cannot be an interface's.
+    /// The name is not valid for a network interface.
     #[error("{0:?} cannot be the name of an interface: use 1 to 15 of letters, digits, '-', '_' and '.'")]
     BadInterface(String),
-    /// A link that cannot be as it is wanted.
+    /// A link cannot be configured as requested. The text gives the reason.
     #[error("{0}")]
     BadLink(String),
-    /// There is no such pod here.
+    /// The pod has no network namespace or link on this server.
     #[error("pod {0} has no network on this server")]
     NoPod(api::InstanceId),
 }
 
-/// Shorthand.
+/// A result whose error defaults to this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// The kernel refused `what`.
+    /// Creates the error for the failed kernel operation `what`.
     pub(crate) fn kernel(what: impl Into<String>, source: impl Into<io::Error>) -> Self {
         Self::Kernel { what: what.into(), source: source.into() }
     }
 
-    /// Whether the same call may work later: the kernel was short of something, or a part comes from another call.
+    /// Whether a retry may succeed, because the kernel was short of a resource or a prerequisite may appear later.
     fn is_retryable(&self) -> bool {
         match self {
             Self::Kernel { source, .. } => source.raw_os_error().map(Errno::from_raw).is_some_and(|errno| {

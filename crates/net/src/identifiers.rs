@@ -1,27 +1,30 @@
-//! What tells our things in the kernel from those of others: numbers, marks, names and addresses.
+//! The protocol number, marks, names and addresses that identify Roost's objects in the kernel.
 
 use std::net::Ipv4Addr;
 
-/// Number in `rtm_protocol` and `FRA_PROTOCOL` that says a route or policy rule is ours ("R"; iproute2's `rt_protos` has it free).
+/// The value of `rtm_protocol` and `FRA_PROTOCOL` that marks a route or policy rule as Roost's. It is "R" in ASCII, and
+/// unassigned in iproute2's `rt_protos`.
 pub const PROTOCOL: u8 = 82;
 
-/// Upper half of our connection marks ("RS"); the lower half is the number of the server a connection came in through.
+/// The upper half of Roost's connection marks ("RS" in ASCII). The lower half is the number of the server through which the
+/// connection entered.
 pub const MARK_BASE: u32 = 0x5253_0000;
-/// Which bits of a mark say that it is ours.
+/// The bits of a mark that identify it as Roost's.
 pub const MARK_MASK: u32 = 0xffff_0000;
 
-/// Mark of connections that came in through server `number`.
+/// Returns the mark for connections that entered through the server `number`.
 pub const fn mark(number: u16) -> u32 {
     MARK_BASE | number as u32
 }
 
-/// The server's ends of links to builds begin so.
+/// The name prefix of the server's ends of the veth pairs to build networks.
 pub const BUILD_PREFIX: &str = "rb";
-/// Addresses of all of them: link-local (RFC 3927), so that they are nobody's elsewhere.
+/// The address range of all build networks. It is link-local (RFC 3927), so that it cannot conflict with addresses elsewhere.
 pub const BUILD_RANGE: &str = "169.254.192.0/20";
 
-/// Link address of whoever has this address on the bridge: the bridge itself, whose own would change as pods come and go, so that pods
-/// would send to the old one for a while; and pods, so that rules know beforehand who may say what.
+/// Derives the MAC address of a bridge or pod from its IPv4 address. A bridge needs a fixed one, because its default would change
+/// as pods come and go, and pods would send to the old one for a while. For pods, it lets the anti-spoofing rules list all valid
+/// pairs in advance.
 pub fn address_mac(address: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = address.octets();
     [0x02, 0x52, a, b, c, d]

@@ -1,17 +1,18 @@
-//! The kernel's network of one server: links, addresses, routes and rules made equal to a [`Dataplane`], and a namespace with a link
-//! for each pod.
+//! The kernel networking of one server. Reconciles links, addresses, routes and firewall rules with a [`Dataplane`], and gives
+//! each pod a network namespace with its links.
 //!
-//! The shape is that of flannel's "host gateway over VXLAN": a bridge per server with the server's subnet, and a routed tunnel
-//! to every other server with static entries, so that nothing is learnt and nothing is flooded. A published port is led to
-//! a pod by `dnat`, on whichever server it is, with the client's own address kept: the server that runs the pod remembers
-//! in the connection's mark through which server it came in, and sends the answers back that way.
+//! The design follows flannel's VXLAN backend. Each server has a bridge with its own subnet, and a routed tunnel to every other
+//! server. The tunnel's entries are static, so nothing is learnt or flooded. A published port is forwarded with `dnat` to a pod
+//! on any server, and the client's address is preserved. The pod's server records the ingress server in the connection mark, and
+//! routes replies back through it.
 //!
-//! *Invariant:* touches only what bears our name: the tables `inet roost` and `bridge roost`, links `roost0`, `roost-vx`, `roost-wg`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…`, `rb…`, routes and
-//! policy rules with protocol number 82, files in its own directory. Settings are switched on where needed
-//! (`net.ipv4.ip_forward`), never off. For IPv6 routes between servers, the server's own interface gets two addresses with our prefixes.
+//! *Invariant:* the crate changes only objects that belong to Roost: the tables `inet roost` and `bridge roost`; the links
+//! `roost0`, `roost-vx`, `roost-wg`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…` and `rb…`; routes and policy rules with protocol number
+//! 82; and files in its own directory. It enables sysctls where needed (`net.ipv4.ip_forward`) and never disables them. For IPv6
+//! routes between servers, it adds two addresses with Roost's prefixes to the server's own interface.
 //!
-//! *Namespaces:* sockets are opened by [`KernelNetwork::new`] in the calling thread's network namespace and stay there. `nft` and
-//! `/proc/sys` follow the thread that calls: call from threads of that same namespace.
+//! *Namespaces:* [`KernelNetwork::new`] opens its sockets in the calling thread's network namespace, and they stay there. `nft`
+//! and `/proc/sys` use the namespace of whichever thread makes a call, so always call from threads in that same namespace.
 
 mod bgp;
 mod build_network;
@@ -52,34 +53,37 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Our rules are written anew after so many looks if others have changed rules meanwhile; at once if our table is not there any more.
+/// If another program has changed any nftables rules, Roost rewrites its own after this many recheck intervals. A table that was
+/// deleted is restored at once.
 const RULE_REWRITE_INTERVALS: u32 = 30;
-/// For each so many pods and networks, links and routes that somebody has changed are looked at again one pause later.
+/// After an external change, the delay before links and routes are rechecked grows by one interval for every this many pods and
+/// networks.
 const ITEMS_PER_INTERVAL: u32 = 50;
-/// Links and routes that nobody has changed are looked at again after so many looks.
+/// Links and routes are rechecked after this many intervals even if the kernel has reported no change.
 const IDLE_RECHECK_INTERVALS: u32 = 60;
 
-/// How a server's network is driven.
+/// The configuration of a server's network driver.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where pods' namespaces are held, one file each: `/run/roost/netns`. Made if absent.
+    /// The directory with one file for each pod's network namespace, such as `/run/roost/netns`. It is created if missing.
     pub netns_dir: PathBuf,
-    /// The program that changes rules: `nft`, from the package nftables.
+    /// The path of the `nft` program, from the nftables package.
     pub nft: PathBuf,
-    /// TCP ports of managers and agents, closed to pods on every server.
+    /// The TCP ports of managers and agents, which pods may not reach on any server.
     pub control_ports: Vec<u16>,
-    /// Links and routes that somebody has changed are looked at again after this long at the earliest. Zero: each time, changed or not.
+    /// The minimum interval between two checks of links and routes that another program has changed. With zero, they are checked
+    /// on every call, changed or not.
     pub recheck_interval: Duration,
-    /// How encrypted links are carried.
+    /// The WireGuard settings for encrypted networks.
     pub wireguard: wireguard::Options,
-    /// Files of the program that tells routes: `/run/roost/bird`.
+    /// The directory for the files of BIRD, the BGP daemon, such as `/run/roost/bird`.
     pub bird_dir: PathBuf,
 }
 
 impl Options {
-    /// As the agent needs it: `nft` from the path, ports 7443 and 7444 closed, a look every second at most.
+    /// Returns the agent's defaults: `nft` from `PATH`, ports 7443 and 7444 closed to pods, and at most one recheck per second.
     ///
-    /// `run_dir` is a directory that is empty after a start of the machine, as `/run/roost`.
+    /// `run_dir` must be a directory that is empty after a reboot, such as `/run/roost`.
     pub fn new(run_dir: &Path, wireguard: wireguard::Options) -> Self {
         Self {
             netns_dir: run_dir.join("netns"),
@@ -92,16 +96,16 @@ impl Options {
     }
 }
 
-/// What an `ensure` did.
+/// The changes that one call of [`KernelNetwork::apply`] made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Applied {
-    /// Changes to links, addresses, routes, neighbours and settings.
+    /// The number of changes to links, addresses, routes, neighbours and sysctls.
     pub links: usize,
-    /// Rules were changed.
+    /// Whether any nftables rules were changed.
     pub rules: bool,
 }
 
-/// One server's network in the kernel.
+/// The network driver that configures one server's kernel.
 pub struct KernelNetwork {
     options: Options,
     netlink: Netlink,
@@ -111,21 +115,21 @@ pub struct KernelNetwork {
     bird: Bird,
     slots: build_network::Slots,
     state: Mutex<State>,
-    /// Links of pods as they were asked for, to be put right when somebody else has changed them.
+    /// The desired links of each pod, remembered so that they can be repaired after another program changes them.
     links: Mutex<BTreeMap<InstanceId, PodLink>>,
 }
 
 struct State {
     table: Table,
-    /// The dataplane without its routes that links were last made equal to, and when.
+    /// The dataplane (without its published ports) that was last applied to the links, and when.
     links: Option<(Dataplane, Instant)>,
-    /// Somebody has changed something about links or routes since.
+    /// Whether links or routes have changed since they were last checked.
     disturbed: bool,
-    /// What was in the way when the rules had this generation.
+    /// The cached firewall problems, with the nftables generation at which they were found.
     problems: Option<(u32, Vec<String>)>,
-    /// The bridge's MTU when we last looked.
+    /// The bridge's MTU at the last check.
     mtu: Option<u32>,
-    /// Parts of further networks as they were made, and when all of them were last looked at.
+    /// The segments of additional networks as last applied, and the time of the last full check of them.
     segments: Option<(Vec<Segment>, Instant)>,
     encrypted: OptionalFeature,
     bgp: OptionalFeature,
@@ -133,7 +137,7 @@ struct State {
 }
 
 impl KernelNetwork {
-    /// Opens its sockets in the calling thread's network namespace. Changes nothing yet.
+    /// Opens the driver's sockets in the calling thread's network namespace, without changing the network yet.
     pub fn new(options: Options) -> Result<Self> {
         let state = State {
             table: Table::open(options.nft.clone(), options.recheck_interval * RULE_REWRITE_INTERVALS)?,
@@ -159,7 +163,7 @@ impl KernelNetwork {
         })
     }
 
-    /// Makes the server's network equal to the value, and says what that took.
+    /// Reconciles the server's network with `dataplane`, and returns what was changed.
     pub fn apply(&self, dataplane: &Dataplane) -> Result<Applied> {
         let mut state = self.state();
         let links = self.apply_links(&mut state, dataplane)?
@@ -172,26 +176,27 @@ impl KernelNetwork {
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
         let mut wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
-        // A LAN has no interfaces but those of its pods.
+        // A LAN segment has no interfaces on the server apart from those of its pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.take_changed() || self.has_lost_links();
-        // The more there is to look at, the less often: each start of a pod is a change that somebody has made.
+        // Recheck less often on a server with many pods and networks, because every pod start also counts as a change.
         let size = u32::try_from(wanted.segments.len() + self.pod_links().len()).unwrap_or(u32::MAX);
         let pause = self.options.recheck_interval * (1 + size / ITEMS_PER_INTERVAL);
         let max_age = if state.disturbed { pause } else { self.options.recheck_interval * IDLE_RECHECK_INTERVALS };
         if state.links.as_ref().is_some_and(|(applied, at)| *applied == wanted && now.duration_since(*at) < max_age) {
             return Ok(0);
         }
-        // A start may wait for this change. Where there is much to look at, only the change is made, and the rest at the next look.
+        // A pod start may be waiting for this change. On a large server, apply only the change and leave the full check to the
+        // next call.
         let is_hurried = |(applied, at): &&(Dataplane, Instant)| {
             size >= ITEMS_PER_INTERVAL
                 && *applied != wanted
                 && now.duration_since(*at) < pause + self.options.recheck_interval * IDLE_RECHECK_INTERVALS
         };
         let deferred = state.links.as_ref().filter(is_hurried).map(|(_, at)| *at);
-        // Unknown until it has worked.
+        // Treat the state of the links as unknown until the changes have succeeded.
         (state.links, state.disturbed) = (None, deferred.is_some());
-        // None there, and none wanted, is known for as long as it stays so.
+        // An empty list of segments never goes stale, so it needs no periodic recheck.
         let fresh =
             |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || deferred.is_some() || now.duration_since(*at) < pause;
         let known = state.segments.take().filter(fresh);
@@ -209,12 +214,13 @@ impl KernelNetwork {
         Ok(changes)
     }
 
-    /// Puts the pods' links back on their bridges where somebody else took them off, or removed either. Says how many.
+    /// Repairs pod links that another program has removed or detached from their bridge, or whose bridge it removed. Returns the
+    /// number of pods affected.
     fn repair_pods(&self) -> Result<usize> {
         let wanted = self.pod_links().clone();
         let loose = self.pods().find_broken(&wanted)?;
         for link in &loose {
-            // One that was removed or changed meanwhile is left alone.
+            // Skip a pod whose link was removed or changed in the meantime.
             let known = self.pod_links();
             let repaired = if known.get(&link.id) == Some(link) { self.pods().ensure(link, None).map(drop) } else { Ok(()) };
             if let Err(error) = repaired {
@@ -234,8 +240,8 @@ impl KernelNetwork {
         self.links.lock().ignore_poison()
     }
 
-    /// What stands in our way and is not ours to change, in sentences: what the kernel lacks, and chains of the host's firewall that drop
-    /// by default. A chain of ours can drop, but cannot accept over another table's drop.
+    /// Returns messages about problems that Roost cannot fix itself: missing kernel features, and chains of the host's firewall
+    /// that drop by default. Roost's chains can drop packets, but cannot override a drop in another table.
     pub fn problems(&self) -> Vec<String> {
         let mut state = self.state();
         let generation = state.table.generation().ok();
@@ -277,7 +283,7 @@ impl driver::Network for KernelNetwork {
     fn ensure_pod(&self, link: &PodLink) -> driver::Result<PathBuf> {
         let former = self.pod_links().get(&link.id).cloned();
         if former.as_ref().is_some_and(|former| former != link) {
-            // A repair at the same time would bring the former links back.
+            // Otherwise a concurrent repair would restore the previous links.
             self.pod_links().remove(&link.id);
         }
         let made = match link.network {
@@ -286,11 +292,11 @@ impl driver::Network for KernelNetwork {
             NetworkMode::Host => Ok(PathBuf::from(driver::network::OWN_NAMESPACE)),
         };
         if matches!(made, Err(Error::NoBridge(_))) {
-            // Somebody removed it: look at everything next time.
+            // The bridge was removed externally, so force a full check on the next call.
             self.state().links = None;
         }
         let path = made?;
-        // What has no link by itself must not be given one when links are repaired.
+        // Pods without links of their own are not recorded, so that a repair does not give them one.
         match link.network {
             NetworkMode::Cluster | NetworkMode::Attached => self.pod_links().insert(link.id, link.clone()),
             NetworkMode::None | NetworkMode::Host => self.pod_links().remove(&link.id),

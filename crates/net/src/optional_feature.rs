@@ -1,27 +1,28 @@
-//! Programs beside the kernel that some networks need: made as they should be at each look, for nobody else would notice that one has ended.
+//! Tracks the optional parts of the network (WireGuard, BIRD and IPv6). They are reconciled on every check, because nothing else
+//! would notice that a helper daemon has exited.
 
 use crate::error::Result;
 
-/// What is known of one from one look to the next.
+/// The state of one optional feature between two checks.
 #[derive(Default)]
 pub struct OptionalFeature {
-    /// There is none, and none was made since.
+    /// Whether the feature has been removed and has not been set up since.
     is_gone: bool,
-    /// Why it is not as it should be.
+    /// The error of the last attempt to set up or remove the feature.
     pub problem: Option<String>,
 }
 
-/// What can be done about one. Both say how many changes that took.
+/// The two operations on an optional feature. Both return the number of changes that they made.
 pub struct FeatureActions<M, E> {
-    /// Makes it as it should be.
+    /// Sets up or repairs the feature.
     pub ensure: M,
-    /// Ends it.
+    /// Removes the feature.
     pub remove: E,
 }
 
 impl OptionalFeature {
-    /// Makes it if it is wanted, and ends it if not. One that cannot be made keeps nothing else from being made, and is told with the
-    /// problems, as of `what`.
+    /// Sets up the feature if it is wanted, and removes it otherwise. Returns the number of changes. A failure does not block the
+    /// rest of the network: it is recorded as a problem, prefixed with `what`.
     pub fn reconcile(
         &mut self,
         what: &str,

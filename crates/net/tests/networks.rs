@@ -1,5 +1,5 @@
-//! Further networks on this kernel: who is in one reaches the others in it, and nobody else does; and whatever has come and gone, there is
-//! what the value names and nothing more. Needs root.
+//! Tests additional networks on the real kernel: only members of a network reach each other, and after any sequence of changes
+//! the kernel's state matches the dataplane exactly. Needs root.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
@@ -22,7 +22,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Number 1 is of layer 2, 2 of layer 3, 3 a bridge. Each has the subnet 10.(100 + number).0.0/24, cut in two for the servers of layer 3.
+/// The test networks: 1 is a layer 2 network, 2 a layer 3 network and 3 a local bridge. Each has the subnet 10.(100 +
+/// number).0.0/24, which network 2 splits between the two servers.
 const NETWORKS: [u32; 3] = [1, 2, 3];
 
 fn net(text: String) -> Ipv4Net {
@@ -33,13 +34,14 @@ fn underlay(server: u16) -> IpAddr {
     [10, 200, 0, server as u8].into()
 }
 
-/// The address of a pod in a network, which is the same on every server but for the slice.
+/// Returns a pod's address in a network. It depends on the server only in the layer 3 network, where each server has its own
+/// slice.
 fn address(network: u32, server: u16, host: u16) -> Ipv4Addr {
     let slice = if network == 2 { (server as u8 - 1) * 128 } else { 0 };
     [10, 100 + network as u8, 0, slice + host as u8].into()
 }
 
-/// A server's part of a network, whose pods on the other server have these addresses.
+/// Returns a server's segment of a network. `remotes` are the addresses of that network's pods on the other server.
 fn segment(number: u32, server: u16, remotes: &[Ipv4Addr]) -> Segment {
     let (range, other) = (net(format!("10.{}.0.0/24", 100 + number)), 3 - server);
     let slice = |server: u16| net(format!("10.102.0.{}/25", (server - 1) * 128));
@@ -78,7 +80,7 @@ fn link(number: u8, network: u32, server: u16, host: u16, first: bool) -> ExtraL
     }
 }
 
-/// A pod in these networks alone.
+/// Returns a pod that is only in these networks, and not in the default network.
 fn attached(server: u16, host: u16, networks: &[u32]) -> PodLink {
     let links = networks.iter().enumerate().map(|(at, network)| link(at as u8, *network, server, host, at == 0));
     PodLink { network: NetworkMode::Attached, further: links.collect(), ..pod(server, host) }
@@ -92,7 +94,7 @@ fn ping(host: &Host, from: u16, to: Ipv4Addr) -> bool {
     host.pod_command(from, &["ping", "-c", "1", "-W", "1", &to.to_string()]).is_ok()
 }
 
-/// Two servers, each with a pod 2 in network 1, a pod 3 in network 2, a pod 4 in network 3, and a pod 5 in the cluster's own.
+/// Creates two servers. Each has pod 2 in network 1, pod 3 in network 2, pod 4 in network 3, and pod 5 in the default network.
 fn two_servers() -> Lab {
     let lab = Lab::new(2);
     for server in [1, 2] {
@@ -102,7 +104,7 @@ fn two_servers() -> Lab {
             for (host, network) in [(2, 1), (3, 2), (4, 3)] {
                 let mut pod = attached(server, host, &[network]);
                 if network != 2 {
-                    // One subnet for all: of each address there is one.
+                    // The servers share one subnet here, so their pods need different addresses.
                     pod.further[0].address = address(network, server, host + 10 * server);
                 }
                 net.ensure_pod(&pod).unwrap();
@@ -140,7 +142,7 @@ fn pods_reach_only_the_members_of_their_network() {
     ] {
         assert!(!ping(one, from, to), "pod {from} reaches {to}");
     }
-    // Everybody has the world, by the server's own address.
+    // Every pod reaches external hosts, masqueraded as its server.
     let client = Ipv4Addr::new(10, 200, 0, 100);
     for from in [2, 3, 4, 5] {
         assert!(ping(one, from, client), "pod {from} reaches the world");
@@ -168,7 +170,7 @@ fn pods_cannot_spoof_addresses() {
     assert!(!from("10.101.0.77") && !from("10.101.0.12"), "a link address that is not its own");
 }
 
-/// What there is on a server, in words that do not depend on the order in which it came.
+/// Returns the network state of a server and its pods, sorted so that it does not depend on the order of changes.
 fn state(host: &Host, pods: &BTreeSet<u16>) -> Vec<String> {
     let own = || {
         let lines = |argv: &[&str]| run(argv).unwrap().lines().map(str::to_owned).collect::<Vec<_>>();
@@ -187,7 +189,8 @@ fn state(host: &Host, pods: &BTreeSet<u16>) -> Vec<String> {
     host.inside(own).into_iter().chain(inside.collect::<Vec<_>>()).collect()
 }
 
-/// Who is there: pods with the networks they are in, beside the cluster's own or instead of it, and pods of network 1 elsewhere.
+/// A model of the desired state. `pods` holds whether each local pod is in the default network, and its additional networks.
+/// `remotes` holds the pods of network 1 on the other server.
 #[derive(Clone, Debug, Default)]
 struct Model {
     pods: BTreeMap<u16, (bool, BTreeSet<u32>)>,
@@ -201,7 +204,8 @@ impl Model {
         dataplane_with(1, used.into_iter().map(|number| segment(number, 1, &remotes)).collect())
     }
 
-    /// A link keeps its number as long as it is there, so each network has one of its own here.
+    /// Returns a pod's desired links. A link must keep its number while it exists, so the network's number serves as the link's
+    /// number.
     fn link(&self, host: u16) -> PodLink {
         let (own, networks) = &self.pods[&host];
         let links = networks.iter().enumerate().map(|(at, network)| link(*network as u8, *network, 1, host, at == 0 && !own));
@@ -209,7 +213,7 @@ impl Model {
         PodLink { network: mode, further: links.collect(), ..pod(1, host) }
     }
 
-    /// One thing happens; whose links change.
+    /// Applies one random change to the model. Returns the pod whose links changed, if any.
     fn step(&mut self, (what, host, network): (u8, u16, u32)) -> Option<u16> {
         match what {
             0 => drop(self.pods.insert(host, (network == 1, BTreeSet::from([network])))),
@@ -252,13 +256,13 @@ fn any_sequence_of_changes_ends_in_the_same_state_as_a_fresh_server() {
     property.unwrap();
 }
 
-/// The state of a server that went through these steps, and of one that was given only their result.
+/// Returns the state of a server that applied these steps one by one, and of one that applied only the final result.
 fn incremental_and_fresh_state(steps: &[(u8, u16, u32)]) -> [Vec<String>; 2] {
     let (lab, fresh, mut model) = (Lab::new(1), Lab::new(1), Model::default());
     lab.server(1).network(|net| {
         net.ensure(&model.dataplane()).unwrap();
         for step in steps {
-            // A stopped pod is gone with all its links before another takes its place.
+            // A stopped pod is removed with all its links before another one takes its address.
             if step.0 == 0 && model.pods.remove(&step.1).is_some() {
                 model.apply(net, std::iter::once(step.1));
             }

@@ -1,4 +1,4 @@
-//! Servers as network namespaces on this kernel: what is promised about packets is tried with packets. Needs root.
+//! Tests the network driver with real packets, between servers that are network namespaces on this kernel. Needs root.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
@@ -13,7 +13,8 @@ use std::{
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a port that must be closed is tried. Too short for an open one: a new link may lose its first ARP request, which costs a second.
+/// The connect timeout for a port that must be closed. It is too short for an open port, because a new link may lose its first
+/// ARP request, which costs a second.
 const CLOSED_PORT_TIMEOUT: Duration = Duration::from_millis(400);
 const TCP: api::spec::Protocol = api::spec::Protocol::Tcp;
 const UDP: api::spec::Protocol = api::spec::Protocol::Udp;
@@ -31,7 +32,7 @@ fn pods_of_different_servers_reach_each_other_with_whole_packets() {
     let ping = |to: &str, size: &str| lab.server(1).pod_command(2, &["ping", "-c", "1", "-W", "2", "-M", "do", "-s", size, to]);
     ping("10.88.1.3", "56").unwrap();
     ping("10.88.2.2", "56").unwrap();
-    // 1450 less 20 for IP and 8 for ICMP fits exactly; one more does not.
+    // A payload of 1422 bytes exactly fills the MTU of 1450, with 20 bytes for IP and 8 for ICMP. One byte more does not fit.
     ping("10.88.2.3", "1422").unwrap();
     assert!(ping("10.88.2.3", "1423").is_err());
     lab.server(1).command(&["ping", "-c", "1", "-W", "2", "10.88.2.2"]).unwrap();
@@ -74,17 +75,19 @@ fn a_published_port_reaches_local_and_remote_pods_and_keeps_the_client_address()
     };
     let four = |protocol, to: &'static str| move || (0..4).map(|_| query(protocol, to)).collect::<Vec<_>>();
     for protocol in [TCP, UDP] {
-        // From outside, through either server: the client's own address.
+        // For an external client, the pods see the client's own address through either server.
         for server in ["10.200.0.1:8080", "10.200.0.2:8080"] {
             both(lab.client().inside(four(protocol, server)), ["10.200.0.100"; 2]);
         }
-        // From the server itself.
+        // Connections from the server itself also reach both pods.
         both(lab.server(1).inside(four(protocol, "127.0.0.1:8080")), ["10.88.1.1", "10.88.1.0"]);
         both(lab.server(1).inside(four(protocol, "10.200.0.1:8080")), ["10.200.0.1"; 2]);
-        // From a pod, one of the targets being itself: the bridge's address where the way back would not pass us.
+        // When a pod connects to itself, the source becomes the bridge's address. Otherwise the reply would bypass the server's
+        // NAT.
         both(lab.server(1).pod(2, four(protocol, "10.200.0.1:8080")), ["10.88.1.1", "10.88.1.2"]);
         both(lab.server(1).pod(2, four(protocol, "10.88.1.1:8080")), ["10.88.1.1", "10.88.1.2"]);
-        // Through another server: it sees this one, and shows itself where the way leads back here.
+        // Through server 2, its own pod sees server 1's address. The pod on server 1 sees server 2's tunnel address, because that
+        // traffic is masqueraded.
         both(lab.server(1).pod(2, four(protocol, "10.200.0.2:8080")), ["10.88.2.0", "10.200.0.1"]);
         both(lab.server(1).inside(four(protocol, "10.200.0.2:8080")), ["10.88.2.0", "10.200.0.1"]);
     }
@@ -171,13 +174,13 @@ fn a_build_network_allows_only_outbound_connections() {
         assert!(!reaches(&one, closed), "a build reached {closed}");
     }
     assert!(!reaches(&none, "10.200.0.100:80"));
-    // A listener inside is for nobody outside.
+    // A listener in a build network is unreachable from pods and external clients.
     lab::in_namespace(&namespace(&two), || reply_with_peer(90, 5));
     let reach = || connects(&format!("{}:90", two.address), CLOSED_PORT_TIMEOUT);
     assert!(!server.pod(2, reach) && !lab.client().inside(reach));
     server.network(|net| [1, 2, 3].map(|id| BuildNetworkDriver::close(net, InstanceId(id)).unwrap()));
     assert_eq!(server.inside(lab::network_state), before, "nothing is left");
-    // What a killed process left goes with the next.
+    // `close_all` removes networks that were never closed, as after the agent was killed.
     way(4, true);
     server.network(|net| BuildNetworkDriver::close_all(net).unwrap());
     assert_eq!(server.inside(lab::network_state), before);
@@ -201,7 +204,7 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
             }
         });
     }
-    // What is open comes first: a link that is not up yet would make everything look closed.
+    // Test the open port first, because a link that is not up yet would make every port seem closed.
     let server = lab.server(1);
     for to in ["10.88.1.1:7500", "10.200.0.1:7500", "10.88.2.1:7500", "10.200.0.2:7500"] {
         assert!(server.pod(2, || connects(to, WAIT_TIMEOUT)), "a pod could not reach {to}");
@@ -269,7 +272,7 @@ fn a_second_apply_changes_nothing_and_damage_is_repaired() {
             assert!(net.apply(&wanted).unwrap().rules);
             assert_eq!(listing().unwrap(), whole);
         }
-        // A server that left leaves nothing.
+        // After a server leaves the cluster, none of its entries remain.
         net.apply(&dataplane(1, 2, vec![])).unwrap();
         for list in [
             "ip neighbour show dev roost-vx",
@@ -356,11 +359,11 @@ fn udp_flows_follow_their_port_whenever_they_began() {
         socket.connect("10.200.0.1:53").unwrap();
         socket
     });
-    // Nobody is there yet, and it goes on sending.
+    // The client starts sending before the port is published, which creates a flow without a backend.
     assert!((0..3).all(|_| socket.send(b"?").is_err() || socket.recv(&mut [0; 64]).is_err()));
     let ask = || {
         let mut buffer = [0; 64];
-        // The last refusal may still be to be told.
+        // Clear a pending error from the last refused datagram.
         let _ = socket.take_error();
         socket.send(b"?").unwrap();
         let length = socket.recv(&mut buffer).unwrap();
@@ -370,7 +373,7 @@ fn udp_flows_follow_their_port_whenever_they_began() {
     assert_eq!(ask(), "2 10.200.0.100");
     lab.server(1).network(move |net| net.ensure(&with(&["10.88.1.3:53"])).unwrap());
     assert_eq!(ask(), "3 10.200.0.100");
-    // Also when what was before is not known any more, since somebody else has changed rules.
+    // Flows also follow the port when another program has changed rules, so that the previous rule set is unknown.
     lab.server(1).command(&["nft", "add table ip others"]).unwrap();
     lab.server(1).network(move |net| net.ensure(&with(&["10.88.1.2:53"])).unwrap());
     assert_eq!(ask(), "2 10.200.0.100");
@@ -396,14 +399,14 @@ fn published_ports_are_reserved_and_conflicts_are_reported() {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(keep(&[(8080, TCP), (8080, UDP), (8081, TCP), (7443, TCP)]), ["7443 roost", "8080 busybox"]);
-    // What is kept is not told, and no program can have it.
+    // Reserved ports are not reported as in use, and no other program can bind them.
     assert_eq!(held().len(), 1);
     assert!(!serve("8081").wait().unwrap().success());
     first.kill().unwrap();
     first.wait().unwrap();
     assert_eq!(keep(&[(8080, TCP)]), [""; 0]);
     assert!(!serve("8080").wait().unwrap().success());
-    // What is no longer published is free again.
+    // A port that is no longer published is released.
     assert_eq!(keep(&[]), [""; 0]);
     let mut last = serve("8081");
     std::thread::sleep(Duration::from_millis(50));
@@ -457,7 +460,7 @@ fn a_pod_is_repaired_and_removed_without_a_trace() {
                 |text: String| text.split_whitespace().map(|w| w.split('@').next().unwrap().to_owned()).collect::<Vec<_>>();
             (words(inside), words(outside).into_iter().take(2).collect::<Vec<_>>())
         };
-        // The kernel reports a link's carrier a moment after it is there.
+        // The kernel reports a link's carrier shortly after the link is created.
         let wait = || std::thread::sleep(Duration::from_millis(20));
         let becomes = |good: &dyn Fn() -> bool| (0..100).any(|_| good() || (wait(), false).1);
         assert!(becomes(&|| state().0.contains(&"UP".to_owned())));
@@ -473,7 +476,7 @@ fn a_pod_is_repaired_and_removed_without_a_trace() {
             net.ensure_pod(&link).unwrap();
             assert!(becomes(&|| state() == good), "{damage:?}: {:?}", state());
         }
-        // The machine restarted: a plain file is left where a namespace was held.
+        // Simulate a reboot, which leaves a plain file where the namespace was mounted.
         lab::run(&["umount", path.to_str().unwrap()]).unwrap();
         net.ensure_pod(&link).unwrap();
         assert!(becomes(&|| state() == good));

@@ -1,7 +1,7 @@
-//! How fast the planner places: from an empty cluster to every instance of every job placed, under mixed constraints.
+//! Benchmarks the planner, from an empty cluster to the placement of every instance of every job, under mixed constraints.
 //!
-//! `cargo bench -p plan`. Each size prints placements a second on one core; the checker reads the result of each. Time is
-//! that of the processor, so that other work on the machine does not count.
+//! Run it with `cargo bench -p plan`. For each cluster size it prints placements per second on one core, and validates the result
+//! with the plan checker. It measures CPU time, so other work on the machine does not count.
 
 use api::{
     Bytes, ClusterState, Cpu, Name, Span, Timestamp,
@@ -22,12 +22,14 @@ use std::{
 };
 
 const NOW: Timestamp = Timestamp(1_000_000);
-/// Instances for each server, and of each job where there are many.
+/// The average number of instances per server. `PER_JOB` is the number per job in large clusters.
 const PER_SERVER: usize = 10;
 const PER_JOB: usize = 100;
-/// Fewest jobs: strategies, constraints and their values come in 3, 7 and 4 kinds, so that every mixture is there at every size.
+/// The minimum number of jobs. There are 3 strategies, 7 constraints and 4 constraint values, so every combination occurs at
+/// every cluster size.
 const JOBS_MIN: usize = 3 * 7 * 4;
-/// Servers in all clusters of one size together: each size works through as much memory as the largest.
+/// The total number of servers in each measurement. A smaller cluster is repeated up to this total, so that every size touches
+/// the same amount of memory.
 const SERVERS: usize = 10_000;
 
 fn name(text: String) -> Name {
@@ -37,7 +39,7 @@ fn name(text: String) -> Name {
     }
 }
 
-/// Processor time of this thread in nanoseconds, as the kernel counts it (proc(5), `schedstat`).
+/// A Criterion measurement of this thread's CPU time in nanoseconds, read from `schedstat` (see proc(5)).
 struct ProcessorTime;
 
 fn thread_cpu_nanos() -> u64 {
@@ -70,7 +72,7 @@ impl Measurement for ProcessorTime {
     }
 }
 
-/// Machines of three sizes in four zones, one in three with a fast disk.
+/// Builds the server with this index. Servers come in three sizes and four zones, and one in three has a fast disk.
 fn server(index: usize) -> ServerSpec {
     let number = u16::try_from(index + 1).unwrap_or(u16::MAX);
     let size = [1, 2, 4][index % 3];
@@ -110,7 +112,8 @@ fn template(index: usize) -> PodTemplate {
     PodTemplate::new(container)
 }
 
-/// Every strategy, and one constraint or none for each job: a limit per server, a zone, a disk, a stranger, a group.
+/// Builds a job's placement rules. Jobs cycle through all strategies, and each has at most one constraint: a per-server limit, a
+/// zone, a disk type, a job to avoid, or a group.
 fn rules(index: usize, (jobs, count): (usize, usize), servers: usize) -> PlacementRules {
     let mut rules = PlacementRules {
         strategy: [Strategy::Resource, Strategy::Spread, Strategy::Binpack][index % 3],
@@ -131,7 +134,7 @@ fn job(index: usize, (jobs, count): (usize, usize), servers: usize) -> JobSpec {
     let rules = rules(index, (jobs, count), servers);
     JobSpec {
         name: name(format!("job-{index}")),
-        // A group has one server: it is as small as fits on one; the others make up for it.
+        // A group runs on one server, so its job must be small. The other jobs are larger to make up for that.
         count: if rules.group.is_some() { 5 } else { u32::try_from(count + count / 6).unwrap_or(u32::MAX) },
         template: Arc::new(template(index)),
         revision: 1,
@@ -172,7 +175,7 @@ fn cluster(servers: usize) -> ClusterState {
     state
 }
 
-/// Every instance that is placed answers.
+/// Adds reports in which every placed instance is running and healthy.
 fn with_all_ready(mut state: ClusterState) -> ClusterState {
     let serving = InstanceReport {
         phase: Phase::Running,
@@ -243,7 +246,8 @@ fn bench_placement(criterion: &mut Criterion<ProcessorTime>) {
     group.finish();
 }
 
-/// A look at a cluster where nothing changes; and one where a server is lost.
+/// Benchmarks a planning pass over 10,000 servers when nothing changes and when one server is lost, and the building of the DNS
+/// name table.
 fn bench_steady_state(criterion: &mut Criterion<ProcessorTime>) {
     let mut group = criterion.benchmark_group("look");
     group.sample_size(10);

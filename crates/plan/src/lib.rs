@@ -1,11 +1,13 @@
-//! Everything the cluster decides, as functions of values: where instances go, how an upgrade proceeds, which addresses,
-//! names and routes follow, and why.
+//! The cluster's decision logic, written as pure functions: where instances are placed, how an upgrade proceeds, which addresses,
+//! DNS names and routes result, and why.
 //!
-//! *Invariant:* nothing here reads a clock, draws a random number, opens a socket or keeps anything between two calls. The
-//! same snapshot, time and seed give the same proposal, and planning its result again at that time gives nothing.
+//! *Invariant:* nothing here reads a clock, draws a random number, opens a socket or keeps state between calls. The same cluster
+//! state, time and seed give the same proposal. Planning again at the same time, with that proposal applied, gives an empty
+//! proposal.
 //!
-//! [`propose`] is the one door for changes. [`names`], [`routes`] and [`assignment`] cut what servers are told out of a
-//! finished plan. [`why`] explains it. [`check`] reads it with other eyes and shares no code with the rest.
+//! [`propose`] is the only entry point that changes the plan. [`names`], [`routes`] and [`assignment`] derive the data for each
+//! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
+//! with the planner.
 
 pub mod backup;
 mod explain;

@@ -1,71 +1,68 @@
-//! The configuration of an image, as its JSON holds it below `config`.
+//! The `config` object of an image's JSON configuration.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How an image is run. Reads and writes the `config` object of OCI image configurations, with Docker's additions
-/// (`Healthcheck`, `Shell`, `OnBuild`). Fields it does not know are dropped; `null` is nothing.
+/// The settings with which an image is run: the `config` object of an OCI image configuration, with Docker's additions
+/// (`Healthcheck`, `Shell`, `OnBuild`). Unknown fields are dropped, and `null` is read as the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Config {
-    /// Whom it runs as: `name`, `uid`, `name:group`; empty for root.
+    /// The user that the container runs as: `name`, `uid` or `name:group`. Empty means root.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub user: String,
-    /// Ports it listens on: `80/tcp`.
+    /// The ports that the container listens on, such as `80/tcp`.
     #[serde(with = "keys", skip_serializing_if = "BTreeSet::is_empty")]
     pub exposed_ports: BTreeSet<String>,
-    /// `NAME=value`, in order.
+    /// Environment variables as `NAME=value`, in order.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub env: Vec<String>,
-    /// What runs.
+    /// The program to run, with its leading arguments.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub entrypoint: Vec<String>,
-    /// Words behind it, or what runs if there is none.
+    /// The arguments that follow the entrypoint, or the whole command if there is no entrypoint.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub cmd: Vec<String>,
-    /// How its health is found out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<Health>,
-    /// Directories that outlive the container.
+    /// The directories that are mounted as volumes and outlive the container.
     #[serde(with = "keys", skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// Where it runs.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub working_dir: String,
-    /// Instructions for those who build on it.
+    /// `ONBUILD` instructions, which run when another build uses this image as its base.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub on_build: Vec<String>,
-    /// Labels.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// What asks it to stop.
+    /// The signal that is sent to stop the container.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
-    /// What runs commands that are no JSON list.
+    /// The shell that runs commands written in shell form rather than as a JSON list.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub shell: Vec<String>,
 }
 
-/// How health is found out. Spans are nanoseconds; 0 where nothing was said.
+/// An image's health check. Durations are in nanoseconds, and 0 means unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Health {
-    /// `NONE`; or `CMD` and words; or `CMD-SHELL` and a text.
+    /// The check: `["NONE"]`, `["CMD", arguments…]` or `["CMD-SHELL", command]`.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub test: Vec<String>,
-    /// Between two checks.
+    /// The time between two checks.
     #[serde(skip_serializing_if = "is_zero")]
     pub interval: u64,
-    /// Of one check.
+    /// The timeout for one check.
     #[serde(skip_serializing_if = "is_zero")]
     pub timeout: u64,
-    /// After the start, in which failures do not count.
+    /// The time after the container starts during which failures do not count.
     #[serde(skip_serializing_if = "is_zero")]
     pub start_period: u64,
-    /// Between two checks in that time.
+    /// The time between two checks during the start period.
     #[serde(skip_serializing_if = "is_zero")]
     pub start_interval: u64,
-    /// Failures in a row that make it unhealthy.
+    /// The number of consecutive failures after which the container is unhealthy.
     #[serde(skip_serializing_if = "is_none")]
     pub retries: u32,
 }
@@ -80,18 +77,18 @@ const fn is_none(number: &u32) -> bool {
     *number == 0
 }
 
-/// `null` is nothing.
+/// Deserialises `null` as the type's default value.
 fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
     Option::<T>::deserialize(from).map(Option::unwrap_or_default)
 }
 
 impl Config {
-    /// The value of a variable; of the last, if several have the name.
+    /// Returns the value of an environment variable. If the name is repeated, the last entry wins.
     pub fn variable(&self, name: &str) -> Option<&str> {
         self.env.iter().rev().find_map(|entry| entry_value(entry, name))
     }
 
-    /// Sets a variable where it stands, or at the end.
+    /// Sets an environment variable, in place if it exists and otherwise at the end. Duplicate entries are removed.
     pub fn set_variable(&mut self, name: &str, new: &str) {
         let mut entry = Some(format!("{name}={new}"));
         self.env.retain_mut(|old| match (entry_value(old, name), entry.take()) {
@@ -109,13 +106,13 @@ impl Config {
     }
 }
 
-/// The value of a `NAME=value`, if that is its name; of a bare name, nothing.
+/// Returns the value of a `NAME=value` entry if its name is `name`. An entry without `=` has an empty value.
 fn entry_value<'a>(entry: &'a str, name: &str) -> Option<&'a str> {
     let (own, value) = entry.split_once('=').unwrap_or((entry, ""));
     (own == name).then_some(value)
 }
 
-/// Sets that JSON writes as objects without values: `{"80/tcp": {}}`.
+/// Serde adapter for sets that are written as JSON objects with empty values: `{"80/tcp": {}}`.
 mod keys {
     use super::{BTreeMap, BTreeSet, Deserialize, Deserializer, Serialize};
     use serde::Serializer;

@@ -1,165 +1,157 @@
-//! What a step does, with everything known: what an executor carries out.
+//! Effects: the work that each build step requires of the executor, with all variables expanded.
 
 use crate::{dockerfile::instruction::Network, parse::mount::Sharing, plan::StageId, value::mode::Mode};
 use serde::{Deserialize, Serialize};
 
-/// What a step does.
+/// The work that one build step requires, with all variables expanded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// A command runs, and its changes become a layer.
+    /// Run a command and store its changes as a layer.
     Run(Run),
-    /// Files are copied, and become a layer.
+    /// Copy files into a new layer.
     Copy(CopyEffect),
-    /// Files are copied or fetched, and become a layer.
+    /// Copy or download files into a new layer.
     Add(AddEffect),
-    /// A directory is made if it is missing, with its parents, and becomes a layer.
+    /// Create a directory and its parents, if missing, in a new layer.
     Workdir(Workdir),
-    /// Only the configuration has changed.
+    /// The step only changes the image configuration and creates no layer.
     Metadata,
 }
 
-/// A command.
+/// The command of a `RUN` step, with its environment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Program and words.
+    /// The program and its arguments.
     pub argv: Vec<String>,
-    /// `NAME=value`: of the image, and the arguments of the build.
+    /// The image's environment variables and the build arguments, as `NAME=value`.
     pub env: Vec<String>,
-    /// Proxies that were passed to the build but not asked for by name. They are not part of what the step is.
+    /// Proxy variables that were passed to the build but not declared with `ARG`. They are not part of the cache key.
     pub proxies: Vec<String>,
-    /// Whom it runs as; empty for root.
+    /// The user that the command runs as. Empty means root.
     pub user: String,
-    /// Where it runs, absolute.
+    /// The absolute working directory.
     pub workdir: String,
-    /// What is only there while it runs, in order.
+    /// The mounts that exist only while the command runs, in order.
     pub mounts: Vec<Mount>,
-    /// Scripts that stand below the instruction, to be there, and nothing else at their paths, while it runs.
+    /// Heredoc scripts, which are mounted at their paths while the command runs and hide anything else there.
     pub files: Vec<Script>,
-    /// What it can reach.
+    /// The command's network mode.
     pub network: Network,
 }
 
-/// A file that is only there while a command runs.
+/// A heredoc script, which exists as a file only while a command runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
-    /// Absolute. It can be executed and read by all, and not written.
+    /// The absolute path. The file is read-only, and executable by all users.
     pub path: String,
-    /// What is in it.
     pub content: String,
 }
 
-/// Where files come from.
+/// The place that a step copies or mounts files from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// What was sent with the build, without what `.dockerignore` hides.
+    /// The build context, without the files that `.dockerignore` excludes.
     Context,
-    /// A stage of this plan, when it is complete.
+    /// The final file system of another stage in this plan.
     Stage(StageId),
-    /// An image, by its normalised name.
+    /// An image, identified by its normalised name.
     Image(String),
-    /// Nothing.
+    /// An empty file system.
     Scratch,
 }
 
-/// What is only there while a command runs. Targets are absolute, sources relative to their origin's root.
+/// A mount that exists only while a command runs. Targets are absolute, and sources are relative to the root of their origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mount {
-    /// Files from elsewhere. What is written into it is gone afterwards.
+    /// Files from the context, a stage or an image. Writes to the mount are discarded afterwards.
     Bind {
-        /// From where.
         from: Origin,
-        /// Which; `.` for all.
+        /// The path within the origin; `.` selects all of it.
         source: String,
-        /// Where.
         target: String,
-        /// Can it be written?
         read_only: bool,
     },
-    /// A directory that outlives the build.
+    /// A cache directory that persists between builds.
     Cache {
-        /// Its name.
+        /// The name that identifies the cache across builds.
         id: String,
-        /// Where.
         target: String,
-        /// What it begins with: nothing, when this is [`Origin::Scratch`].
+        /// The origin of the cache's initial content. With [`Origin::Scratch`] the cache starts empty.
         from: Origin,
-        /// Which part of that.
+        /// The path within `from` that holds the initial content.
         source: String,
-        /// Who may use it at the same time.
+        /// How concurrent builds share the cache.
         sharing: Sharing,
-        /// Can it be written?
         read_only: bool,
-        /// Permissions, owner and group, when it is made.
+        /// The permissions of the cache directory. Like `uid` and `gid`, they apply only when it is created.
         mode: u32,
-        /// Owner.
         uid: u32,
-        /// Owner's group.
         gid: u32,
     },
-    /// A secret.
+    /// A build secret, exposed as a file, an environment variable or both.
     Secret {
-        /// Its name.
+        /// The name under which the secret was passed to the build.
         id: String,
-        /// The file it becomes.
+        /// The path of the file that holds the secret.
         target: Option<String>,
-        /// The variable it becomes.
+        /// The environment variable that holds the secret.
         env: Option<String>,
-        /// Whether the build fails without it.
+        /// Whether the build fails if the secret was not passed.
         required: bool,
-        /// Permissions of the file.
+        /// The permissions of the secret's file.
         mode: u32,
-        /// Owner.
         uid: u32,
-        /// Owner's group.
         gid: u32,
     },
-    /// Memory.
+    /// A temporary file system in memory.
     Tmpfs {
-        /// Where.
         target: String,
-        /// Most bytes.
+        /// The size limit in bytes.
         size: Option<u64>,
     },
 }
 
-/// Where copied files go, and what becomes of them.
+/// The destination of copied files, and the options that apply to them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
-    /// Absolute. Ends in a slash when it can only be a directory.
+    /// The absolute path. It ends in a slash if it must be a directory.
     pub path: String,
-    /// `user`, `user:group`, by name or number; a group that is missing has the user's number. Nothing: root.
+    /// The owner as `user` or `user:group`, by name or id. A missing group defaults to the user's id. `None` means root.
     pub owner: Option<String>,
-    /// What becomes of permissions. Nothing: they stay.
+    /// The permissions to apply. `None` preserves those of the source.
     pub mode: Option<Mode>,
-    /// The layer does not depend on what lies below: the cache key of the step needs no parent.
+    /// Whether `--link` is set. The layer is then independent of the layers below, so its cache key does not include theirs.
     pub link: bool,
-    /// Patterns of what is left out; see [`Destination::ignore`].
+    /// The `--exclude` patterns; see [`Destination::ignore`].
     pub excludes: Vec<String>,
 }
 
 impl Destination {
-    /// What is left out. Paths are seen from the directory that is copied; a file that is copied is its name.
+    /// Returns a matcher for the `--exclude` patterns. They match paths relative to the copied directory, or the name of a copied
+    /// file.
     pub fn ignore(&self) -> crate::Ignore {
-        // They have been read once already, so none is refused here.
+        // The patterns were validated when the effect was created, so this cannot fail.
         crate::Ignore::from_patterns(&self.excludes).unwrap_or_default()
     }
 }
 
-/// What is copied: a path or a pattern.
+/// A source of `COPY` or `ADD`: a path or a glob pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// Relative to the origin's root, `.` for all of it. Match it with [`Source::matches`].
+    /// The path or pattern relative to the origin's root; `.` selects all of it. Use [`Source::matches`] to match it.
     pub path: String,
-    /// With `--parents`: the directory below which directories are kept, `.` for the root. Without: nothing.
+    /// With `--parents`, the directory below which the directory structure is preserved (`.` for the root). `None` without
+    /// `--parents`.
     pub keep_below: Option<String>,
 }
 
 impl Source {
-    /// Whether this source means a path, relative to the same root. Of a directory, the content is copied; with `--parents`
-    /// `**` reaches over slashes, and directories are kept.
+    /// Whether this source selects `path`, which is relative to the same root. With `--parents`, `**` also matches slashes.
+    ///
+    /// For a selected directory, its content is copied; with `--parents`, the directories themselves are preserved too.
     pub fn matches(&self, path: &str) -> bool {
         let pattern = if self.keep_below.is_some() {
             crate::paths::glob::Pattern::parse_recursive(&self.path)
@@ -169,93 +161,90 @@ impl Source {
         pattern.is_ok_and(|pattern| pattern.matches(path))
     }
 
-    /// Whether it may mean several paths, or none, without that being wrong.
+    /// Whether the source is a glob pattern, which may match several paths or none without being an error.
     pub fn is_pattern(&self) -> bool {
         crate::paths::glob::is_pattern(&self.path)
     }
 }
 
-/// A file that stands below the instruction, with permissions 644.
+/// A file that `COPY` or `ADD` creates from a heredoc, with permissions 644.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InlineFile {
-    /// Its name, without directories.
+    /// The file name, without directories.
     pub name: String,
-    /// What is in it.
     pub content: String,
 }
 
-/// `COPY`.
+/// The effect of a `COPY` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyEffect {
-    /// From where.
     pub from: Origin,
-    /// What, in order.
+    /// The paths and patterns to copy, in order.
     pub sources: Vec<Source>,
-    /// Files that stand below the instruction, after the sources.
+    /// The heredoc files, which are copied after the sources.
     pub inline: Vec<InlineFile>,
-    /// Where to.
     pub to: Destination,
 }
 
-/// `ADD`.
+/// The effect of an `ADD` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddEffect {
-    /// What of the context, in order.
+    /// The paths and patterns to copy from the build context, in order.
     pub sources: Vec<Source>,
     /// Whether sources that are archives are unpacked instead of copied.
     pub unpack: bool,
-    /// What is fetched.
+    /// The files to download.
     pub urls: Vec<Url>,
-    /// Repositories that are cloned.
+    /// The Git repositories to clone.
     pub repositories: Vec<Repository>,
-    /// Files that stand below the instruction.
+    /// The files to create from heredocs.
     pub inline: Vec<InlineFile>,
-    /// Where to.
     pub to: Destination,
 }
 
-/// A file that is fetched, with permissions 600 unless the destination says otherwise.
+/// A file that `ADD` downloads. It gets permissions 600 unless `--chmod` is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Url {
-    /// `http://…` or `https://…`.
+    /// The `http://` or `https://` URL.
     pub url: String,
-    /// What it is called in a directory.
+    /// The file name to use when the destination is a directory.
     pub name: String,
-    /// `sha256:…` it must have.
+    /// The digest that the download must have, as `sha256:…`.
     pub checksum: Option<String>,
-    /// Whether it is unpacked if it is an archive.
+    /// Whether to unpack the file if it is an archive.
     pub unpack: bool,
 }
 
-/// A repository of git.
+/// A Git repository that `ADD` clones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repository {
-    /// As git takes it.
+    /// The URL in a form that `git` accepts.
     pub url: String,
-    /// Branch, tag or commit; the default branch when nothing is said.
+    /// The branch, tag or commit. `None` selects the default branch.
     pub reference: Option<String>,
-    /// Only this directory of it.
+    /// The subdirectory to copy instead of the whole repository.
     pub directory: Option<String>,
-    /// Keep `.git`.
+    /// Whether to keep the `.git` directory.
     pub keep_git_dir: bool,
-    /// The commit it must be.
+    /// The commit hash that the checkout must have.
     pub checksum: Option<String>,
 }
 
-/// A directory.
+/// The directory that a `WORKDIR` instruction creates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workdir {
-    /// Absolute.
+    /// The absolute path.
     pub path: String,
-    /// Whose it is if it is made; empty for root.
+    /// The owner of the directory if it has to be created. Empty means root.
     pub owner: String,
 }
 
 impl Effect {
-    /// A text that is the same for steps that do the same: with the key of what lies below and the digests of what is copied or
-    /// mounted, it makes the key of the step. Nothing for a step that makes no layer: it changes no key either.
+    /// Returns a text that is equal for steps that do the same work. The step's cache key is computed from this text, the key of
+    /// the layers below, and the digests of copied or mounted files. Returns `None` for a step that creates no layer, which does
+    /// not affect any key.
     ///
-    /// Where files come from is not in it, for their digests say more; nor are proxies.
+    /// The text omits proxy variables, and also the origins of files, because their digests identify them more precisely.
     pub fn cache_text(&self) -> Option<String> {
         let mut known = self.clone();
         match &mut known {
@@ -271,7 +260,7 @@ impl Effect {
             Self::Copy(copied) => copied.from = Origin::Scratch,
             Self::Add(_) | Self::Workdir(_) => {}
         }
-        // JSON of plain values cannot fail; should it ever, the other text is as good.
+        // Serialising plain values cannot fail, but the debug text would serve equally well if it did.
         Some(serde_json::to_string(&known).unwrap_or_else(|_| format!("{known:?}")))
     }
 }
@@ -282,7 +271,7 @@ mod tests {
     use crate::{Config, Options, Plan, Platform, StageState, parse};
     use insta::assert_snapshot;
 
-    /// What the last stage of a file does.
+    /// Returns the effects of the last stage of a Dockerfile.
     fn effects(text: &str, passed: &[(&str, &str)]) -> Vec<Effect> {
         let mut options = Options::new(Platform::linux("amd64"));
         options.build_args = passed.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

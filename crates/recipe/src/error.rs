@@ -1,32 +1,30 @@
-//! What can be wrong with a file, one sentence each: where, what, and what would be right.
+//! Errors in Dockerfiles and recipes. Each message gives the location, the problem and the remedy.
 
 use crate::dockerfile::language::Kind;
 use std::fmt;
 use thiserror::Error as ThisError;
 
-/// A refusal.
+/// An error in a Dockerfile, a recipe or `.dockerignore`, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
 #[error("{location}: {}", api::error::sanitise_message(problem.to_string()))]
 pub struct Error {
-    /// Where.
     pub location: Location,
-    /// What, and what would be right.
     pub problem: Problem,
 }
 
-/// Where something is wrong.
+/// The location of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
-    /// In a line, counted from 1, of a file of this kind.
+    /// A line of a Dockerfile or recipe, counted from 1.
     Line(Kind, u32),
-    /// In the file as a whole.
+    /// A Dockerfile or recipe as a whole, without a specific line.
     File(Kind),
-    /// In a line of `.dockerignore`.
+    /// A line of `.dockerignore`, counted from 1.
     Ignore(u32),
 }
 
 impl Location {
-    /// That this is wrong here.
+    /// Creates the error for `problem` at this location.
     pub const fn error(self, problem: Problem) -> Error {
         Error { location: self, problem }
     }
@@ -48,11 +46,11 @@ impl From<Error> for api::Error {
     }
 }
 
-/// What is wrong.
+/// The kinds of errors in a build file. Each variant is described by its message.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
 #[allow(missing_docs, reason = "each is its sentence")]
 pub enum Problem {
-    // The text.
+    // Errors in the raw text.
     #[error("it has {size} bytes, and a file may have {max}")]
     FileTooLarge { size: usize, max: usize },
     #[error("a NUL byte stands here, which no text has")]
@@ -66,7 +64,7 @@ pub enum Problem {
     #[error("the JSON list holds {found}, which is no text: write each word in double quotes")]
     ListOfText { found: String },
 
-    // Words and flags.
+    // Errors in instruction names and flags.
     #[error("unknown instruction {word}{hint}")]
     UnknownInstruction { word: String, hint: String },
     #[error("{instruction} says nothing: write {example}")]
@@ -84,7 +82,7 @@ pub enum Problem {
     #[error("{what} {value} is unknown{hint}")]
     UnknownValue { what: &'static str, value: String, hint: String },
 
-    // Single instructions.
+    // Errors specific to one instruction.
     #[error("FROM {rest} is not understood: write FROM image, or FROM image AS name")]
     FromWords { rest: String },
     #[error("{name} cannot be the name of a stage: begin with a letter, then letters, digits, -, _ and .")]
@@ -122,7 +120,7 @@ pub enum Problem {
     #[error("{word} is not possible in one")]
     NoTrigger { word: &'static str },
 
-    // COPY and ADD.
+    // Errors in `COPY` and `ADD`.
     #[error("{instruction} {rest} has no destination: write {instruction} source destination")]
     NoDestination { instruction: &'static str, rest: String },
     #[error("{instruction} has a heredoc as its destination: write the destination last, and the heredoc before it")]
@@ -143,7 +141,7 @@ pub enum Problem {
     #[error("{text} is no commit: write its hexadecimal digits")]
     Commit { text: String },
 
-    // Mounts.
+    // Errors in `RUN --mount`.
     #[error("--mount has no key {key}{hint}")]
     MountUnknownKey { key: String, text: String, hint: String },
     #[error("--mount has {key} twice: remove one")]
@@ -165,7 +163,7 @@ pub enum Problem {
     )]
     NoSsh,
 
-    // Stages.
+    // Errors in stages and their dependencies.
     #[error("there are more than {max} instructions")]
     TooManyInstructions { max: usize },
     #[error("there are more than {max} stages")]
@@ -207,7 +205,7 @@ pub enum Problem {
     #[error("there is no stage {name}{hint}")]
     NoTarget { name: String, hint: String },
 
-    // Expansion.
+    // Errors in variable expansion.
     #[error("{0}")]
     Expand(#[from] crate::expand::ExpandError),
     #[error("{instruction} {text} is empty once its variables are known: give them values")]
@@ -219,13 +217,13 @@ pub enum Problem {
     #[error("there are more than {max} variables")]
     TooManyVariables { max: usize },
 
-    // Patterns.
+    // Errors in glob patterns.
     #[error("{pattern} is no pattern: {why}")]
     Pattern { pattern: String, why: &'static str },
     #[error("there are more than {max} patterns")]
     TooManyPatterns { max: usize },
 
-    // Recipes.
+    // Errors specific to Flockport recipes.
     #[error("a recipe has one FROM, and another stands in line {line}: remove one")]
     SecondFrom { line: u32 },
     #[error("{word} stands here a second time, first in line {line}: remove one")]

@@ -1,29 +1,32 @@
-//! What `roost build` reads, as a plan of steps: Dockerfiles and Flockport recipes, `.dockerignore`, variables, stages.
+//! Parses the inputs of `roost build` (Dockerfiles, Flockport recipes and `.dockerignore`) and turns them into a plan of stages
+//! and steps.
 //!
-//! *Invariant:* nothing here opens a file, a socket or a clock. Text and options go in, values come out; the executor does
-//! what the values say. What a Dockerfile means is what Docker's reference says, apart from what is listed below.
+//! *Invariant:* this crate does no I/O and reads no clock. It turns text and options into values, which the `build` crate
+//! executes. Dockerfiles have the meaning that Docker's reference gives them, except as listed below.
 //!
-//! The way through: [`read`] a file, [`Plan::of`] what was read, then for each stage of the plan, in order or side by side,
-//! [`StageState::begin`] with the configuration of its base and [`StageState::step`] for each of its instructions. Each
-//! [`Effect`] says what to do, and [`Effect::cache_text`] names it for the cache.
+//! Usage: [`read`] a file and pass it to [`Plan::new`]. Then, for each stage of the plan (in order or in parallel), call
+//! [`StageState::from_config`] with the configuration of its base image, and [`StageState::step`] for each of its instructions.
+//! Each resulting [`Effect`] describes the work to do, and [`Effect::cache_text`] identifies it in the build cache.
 //!
 //! ```
 //! use recipe::{Base, Config, Effect, Kind, Options, Plan, Platform, StageId, StageState};
 //! use std::collections::BTreeMap;
 //!
 //! fn build(name: &str, text: &str) -> Result<Config, recipe::Error> {
-//!     let recipe = recipe::read(Kind::of_file(name), text)?;
-//!     let plan = Plan::of(&recipe.build, &Options::new(Platform::linux("amd64")))?;
+//!     let recipe = recipe::read(Kind::from_file_name(name), text)?;
+//!     let plan = Plan::new(&recipe.build, &Options::new(Platform::linux("amd64")))?;
 //!     let mut complete: BTreeMap<StageId, StageState> = BTreeMap::new();
 //!     for stage in &plan.stages {
 //!         let mut state = match &stage.base {
-//!             Base::Image(_) => StageState::begin(&plan, stage, Config::default())?, // pull it, and take its configuration
-//!             Base::Scratch => StageState::begin(&plan, stage, Config::default())?,
-//!             Base::Stage(id) => StageState::begin_on(&plan, stage, &complete[id])?,
+//!             // A real executor pulls the image and passes its configuration.
+//!             Base::Image(_) => StageState::from_config(&plan, stage, Config::default())?,
+//!             Base::Scratch => StageState::from_config(&plan, stage, Config::default())?,
+//!             Base::Stage(id) => StageState::from_stage(&plan, stage, &complete[id])?,
 //!         };
 //!         for instruction in state.instructions() {
 //!             match state.step(&instruction)? {
-//!                 Effect::Run(run) => println!("{:?}", run.argv), // run it, and keep what has changed as a layer
+//!                 // A real executor runs the command and stores its changes as a layer.
+//!                 Effect::Run(run) => println!("{:?}", run.argv),
 //!                 effect => println!("{:?}", effect.cache_text()),
 //!             }
 //!         }
@@ -37,29 +40,30 @@
 //! # Ok::<(), recipe::Error>(())
 //! ```
 //!
-//! # Where we differ from Docker
+//! # Differences from Docker
 //!
-//! Refused here, and not there, because it is a mistake more often than meant:
-//! * two stages of one name, a stage called `scratch`
-//! * sources of `COPY`, `ADD` and bind mounts that climb out of the context; Docker cuts the `..` off
-//! * sources of `COPY` and `ADD`, and `WORKDIR`, that are empty once expanded; Docker copies the whole context
-//! * several sources and a destination that is not clearly a directory; Docker's reference demands it, BuildKit does not check
-//! * `RUN []`, commands that are not there at all, port 0, flags before `HEALTHCHECK NONE`, NUL bytes
-//! * keys that a type of mount has no use for, a key twice; heredocs of `COPY` whose name has a slash or a blank
+//! Docker accepts the following, but Roost rejects them because they are usually mistakes:
+//! * two stages with the same name, or a stage named `scratch`
+//! * sources of `COPY`, `ADD` and bind mounts that escape the context (Docker drops the `..`)
+//! * `COPY` and `ADD` sources or a `WORKDIR` that expand to nothing (Docker copies the whole context)
+//! * several sources whose destination may be a file (Docker's reference forbids it; BuildKit does not check)
+//! * `RUN []`, missing commands, port 0, flags before `HEALTHCHECK NONE`, and NUL bytes
+//! * mount keys that are repeated or do not apply to the mount type
+//! * `COPY` heredocs whose name contains a slash or whitespace
 //!
-//! Not there: `--mount=type=ssh`, `--security=insecure`, `--device`; other systems than Linux; named contexts;
-//! `SOURCE_DATE_EPOCH` and what else begins with `BUILDKIT_`; `?ref=` in URLs of repositories; checksums other than SHA-256.
-//! `# syntax=` and `# check=` are kept, and nothing follows from them.
+//! Not supported: `--mount=type=ssh`, `--security=insecure`, `--device`, operating systems other than Linux, named contexts,
+//! `SOURCE_DATE_EPOCH`, the `BUILDKIT_` variables, `?ref=` in repository URLs, and checksums other than SHA-256. `# syntax=` and
+//! `# check=` are parsed but have no effect.
 //!
-//! Another meaning:
-//! * `ENV` wins over `ARG` wherever they stand, as the reference says; in BuildKit the later one wins
-//! * names of stages are the same in capital and small letters in `FROM` too
-//! * a heredoc that begins with `#!` is run as it is, not by the shell
-//! * heredocs are found in lines whose `${…}` only the shell understands; BuildKit overlooks them
-//! * heredocs are looked for behind the flags; in BuildKit an odd quote in a flag hides them
-//! * image names are Roost's: nothing is put before them
+//! Different behaviour:
+//! * `ENV` overrides `ARG` in any order, as the reference specifies; in BuildKit the later one wins
+//! * stage names are case-insensitive in `FROM` too
+//! * a heredoc that starts with `#!` is executed directly, not by the shell
+//! * heredocs are found in lines with a `${…}` that only the shell can parse; BuildKit misses them
+//! * heredocs are searched for after the flags; in BuildKit an unbalanced quote in a flag hides them
+//! * image names are Roost's own: no default registry is prepended
 //!
-//! Limits Docker does not have: bytes of a file, stages, instructions, variables, and what texts may expand to.
+//! Unlike Docker, Roost limits the file size, the number of stages, instructions and variables, and the size of expanded text.
 
 mod config;
 pub mod dockerfile;

@@ -1,4 +1,4 @@
-//! The binary: nothing but `main`.
+//! The entry point of the `roost` binary. It dispatches to the command-line client, the host commands and the internal processes.
 
 use cli::{HostCommand, Invocation, SandboxVerb};
 use daemon::{Join, Request, SandboxRequest, Up};
@@ -32,7 +32,7 @@ fn run_client(command: impl Future<Output = ExitCode>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             let code = runtime.block_on(command);
-            // A read of standard input may still hang in a thread; nobody waits for it.
+            // Do not wait for blocking threads, because one may still be stuck reading standard input.
             runtime.shutdown_background();
             code
         }
@@ -40,7 +40,7 @@ fn run_client(command: impl Future<Output = ExitCode>) -> ExitCode {
     }
 }
 
-/// The command line's words in the daemon's.
+/// Converts a parsed host command into the `daemon` crate's request.
 fn to_request(command: HostCommand) -> api::Result<Request> {
     Ok(match command {
         HostCommand::Restore(args) => Request::Restore(args.read()?),

@@ -1,4 +1,4 @@
-//! Completion scripts and man pages, made from the command table.
+//! Generates shell completion scripts and man pages from the command-line definition.
 
 use clap_complete::Shell;
 use std::{path::Path, process::ExitCode, str::FromStr};
@@ -14,7 +14,8 @@ pub fn print_completion(shell: &str) -> ExitCode {
     }
 }
 
-/// The scripts of bash, zsh and fish ask the binary at each Tab, so they know the cluster's names. The others know only commands and flags.
+/// Returns the completion script for a shell. The scripts for bash, zsh and fish call the binary at each Tab, so they also
+/// complete names from the cluster. The others complete only commands and flags.
 fn script(shell: Shell) -> String {
     match shell {
         Shell::Bash => include_str!("../../../dist/completion/roost.bash").to_owned(),
@@ -28,7 +29,8 @@ fn script(shell: Shell) -> String {
     }
 }
 
-/// The library would also write a page for `help` of every command, at every depth.
+/// Writes the man pages for a command and its visible subcommands. `clap_mangen`'s own recursion is not used, because it also
+/// writes a page for every `help` subcommand.
 fn write_pages(command: &clap::Command, directory: &Path) -> std::io::Result<()> {
     clap_mangen::Man::new(command.clone()).generate_to(directory)?;
     let mut below = command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help");

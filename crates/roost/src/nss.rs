@@ -1,8 +1,8 @@
 //! Keeps glibc from loading the host's NSS modules.
 //!
 //! The binary is linked statically, but glibc still opens every module that `/etc/nsswitch.conf` names. Such a module brings the
-//! host's own C library into the process, and the process crashes. The `files` and `dns` services are part of glibc since 2.34, so
-//! Roost uses only those. It resolves the names that the `myhostname` module would have answered by itself.
+//! host's own C library into the process, and the process crashes. The `files` and `dns` services are part of glibc since 2.34,
+//! so Roost uses only those. Roost itself resolves the names that the `myhostname` module would have answered.
 //!
 //! glibc opens other libraries only for `iconv`, `setlocale` and `AI_IDN`, which Roost does not use.
 
@@ -52,11 +52,11 @@ pub fn use_builtin_services() {
 
 /// Receives every call of `getaddrinfo` in the binary, including those of the standard library and of HTTP clients.
 ///
-/// `/etc/hosts` always wins. Otherwise `localhost` and its subdomains are the loopback addresses and never reach DNS (RFC 6761), and
-/// the machine's own name is the machine's addresses when DNS does not know it.
+/// `/etc/hosts` always wins. Otherwise, `localhost` and its subdomains resolve to the loopback addresses without a DNS query (RFC
+/// 6761). The machine's own name resolves to its addresses if DNS has no record for it.
 ///
 /// # Safety
-/// The arguments are those of getaddrinfo(3).
+/// The arguments must be valid for getaddrinfo(3).
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_getaddrinfo(
     node: *const c_char,

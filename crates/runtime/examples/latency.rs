@@ -1,7 +1,8 @@
-//! How long from the request to a running program: `cargo run --release -p runtime --example latency [containers] [directory]`.
+//! Measures the time from a start request to a running program:
+//! `cargo run --release -p runtime --example latency [containers] [directory]`.
 //!
-//! As root, with busybox-static. Measured until `ensure` returns, which is after the kernel has executed the container's
-//! program, so the first instruction is a little earlier.
+//! Needs root and busybox-static. The clock stops when `ensure` returns, which is after the kernel has executed the container's
+//! program, so the program's first instruction runs slightly earlier.
 
 use api::{
     InstanceId, Name,
@@ -72,7 +73,7 @@ fn report(what: &str, mut millis: Vec<f64>) {
     println!("{what}: min {:.1} median {:.1} p90 {:.1} max {:.1} ms (n={})", at(0), at(50), at(90), at(100), millis.len());
 }
 
-/// Private memory of the shims.
+/// Prints the median private memory of the shims.
 fn report_shim_memory(run_dir: &Path) {
     let ours = run_dir.display().to_string();
     let mut all = Vec::new();

@@ -1,65 +1,61 @@
-//! The crate's error: a sentence with its cause, turned into the driver's error at the border; and what a process of ours tells another when
-//! a program could not be started.
+//! The crate's error type and its conversion to the driver's error, and the failure report that one process sends to another when
+//! a program cannot be started.
 
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// Why something about a container failed.
+/// An error from a container operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file, directory or mount.
+    /// An operation on a file, directory or mount failed.
     #[error("cannot {verb} {}: {cause}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation, as a verb for the message.
         verb: &'static str,
-        /// On what.
         path: PathBuf,
-        /// What the kernel said.
         cause: std::io::Error,
     },
-    /// A system call without a path.
+    /// A system call that takes no path failed.
     #[error("{what}: {cause}")]
     Call {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// What the kernel said.
         cause: std::io::Error,
     },
-    /// A sentence about something that may be otherwise later.
+    /// A temporary failure that may succeed when retried.
     #[error("{0}")]
     Retryable(String),
-    /// A program that could not be started.
+    /// A container's program could not be started.
     #[error("{}", .0.message)]
     StartFailed(StartFailure),
-    /// Anything else, a sentence.
+    /// Any other failure. It is not retried.
     #[error("{0}")]
     Text(String),
 }
 
-/// Shorthand.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// An operation on a path failed.
+    /// Creates an error for a failed operation on a path.
     pub fn io(verb: &'static str, path: &Path, cause: impl Into<std::io::Error>) -> Self {
         Self::Io { verb, path: path.to_owned(), cause: cause.into() }
     }
-    /// A system call failed.
+    /// Creates an error for a failed system call.
     pub fn call(what: &'static str, cause: impl Into<std::io::Error>) -> Self {
         Self::Call { what, cause: cause.into() }
     }
-    /// A system call has just failed with `errno`.
+    /// Creates an error for the system call that has just failed, from `errno`.
     pub fn errno(what: &'static str) -> Self {
         Self::Call { what, cause: std::io::Error::last_os_error() }
     }
-    /// A sentence.
+    /// Creates a non-retryable error with this message.
     pub fn text(message: impl Into<String>) -> Self {
         Self::Text(message.into())
     }
 }
 
 impl From<Error> for driver::DriverError {
-    /// Whatever the kernel refused may be granted later (memory, processes, a device that is busy); a malformed thing will not heal.
+    /// Kernel errors are retryable, because memory, pids or a busy device may become available. Invalid input is fatal.
     fn from(error: Error) -> Self {
         match error {
             Error::Text(sentence) => Self::fatal(sentence),
@@ -69,31 +65,32 @@ impl From<Error> for driver::DriverError {
     }
 }
 
-/// Why a program could not be started.
+/// The reason why a container's program could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartFailure {
-    /// 127: no such program; 126: it cannot be executed; 125: something before that (the shell's and docker's numbers).
+    /// The exit code, as in the shell and Docker: 127 if the program was not found, 126 if it cannot be executed, 125 if the
+    /// setup failed.
     pub code: i32,
-    /// It may go well another time.
+    /// Whether the failure is temporary, so that a retry may succeed.
     #[serde(default)]
     pub passes: bool,
-    /// A sentence.
     pub message: String,
 }
 
 impl StartFailure {
-    /// The program itself cannot be run.
+    /// Creates a permanent failure for a program that is missing or cannot be executed.
     pub fn permanent(code: i32, message: impl Into<String>) -> Self {
         Self { code, passes: false, message: truncate_message(message.into()) }
     }
 
-    /// Something went wrong before the program came into play.
+    /// Creates a retryable failure (code 125) for an error in the setup before the program is run.
     pub fn setup(message: impl Into<String>) -> Self {
         Self { code: 125, passes: true, message: truncate_message(message.into()) }
     }
 }
 
-/// Bytes of a refusal's sentence. It may quote what people gave, and has to go through a pipe whole, each byte as six at worst.
+/// Maximum length of a failure message in bytes. The message may quote user input and must pass through a pipe in one piece, with
+/// each byte escaped to as many as six.
 const MAX_MESSAGE_BYTES: usize = 600;
 
 fn truncate_message(mut message: String) -> String {

@@ -1,16 +1,16 @@
-//! Ends a pod when the lease of one of its volumes runs out, even if the agent and the shim cannot run.
+//! Fencing: kills a pod when the lease of one of its volumes expires, even if the agent and the shim cannot run.
 //!
-//! The shim keeps a kernel timer that kills the shim itself at the deadline. Each container's first process is killed when its parent
-//! dies, and the kernel then kills the rest of its PID namespace. A program that changes its user loses that tie, as most database
-//! images do, so the first process is an init.
+//! The shim arms a kernel timer that kills the shim itself at the deadline. Each container's first process has a parent-death
+//! signal (`PR_SET_PDEATHSIG`), and when it dies the kernel kills the rest of its PID namespace. The kernel clears that signal
+//! when a process changes its user, as most database images do, so the first process is a separate init.
 
 use crate::{Error, Result, cgroup::CgroupLayout, record::ShimTask};
 use std::{path::PathBuf, time::Duration};
 
-/// The shim reads the leases so often.
+/// The interval at which the shim reads the lease files.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// When the first of these leases ends, on the boot clock. One that cannot be read has ended.
+/// Returns the earliest expiry of these leases, in milliseconds on the boot clock. An unreadable lease counts as expired.
 pub fn deadline(leases: &[PathBuf]) -> Option<u64> {
     leases.iter().map(|file| std::fs::read_to_string(file).ok().and_then(|text| text.parse().ok()).unwrap_or(0)).min()
 }
@@ -23,16 +23,17 @@ fn check(deadline: u64) -> Result<()> {
     }
 }
 
-/// Ties a container's first process to the shim. The deadline shows whether the shim's timer may have fired before.
+/// Makes the kernel kill a container's first process when the shim dies. Fails if the deadline has passed, because the shim's
+/// timer may then have fired already.
 pub fn tie_to_shim(deadline: u64) -> Result<()> {
-    // SAFETY: plain numbers.
+    // SAFETY: the call takes only integers.
     if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } < 0 {
         return Err(Error::errno("tie the container to its lease"));
     }
     check(deadline)
 }
 
-/// The shim's timer.
+/// The timer that kills the shim when a lease expires.
 pub struct Fence {
     timer: libc::timer_t,
     deadline: u64,
@@ -40,7 +41,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// Starts it, if the pod has leases.
+    /// Starts the timer. Returns `None` if the pod has no leases.
     pub fn start(task: &ShimTask) -> Result<Option<Self>> {
         let Some(deadline) = deadline(&task.pod.leases) else { return Ok(None) };
         check(deadline)?;
@@ -57,7 +58,8 @@ impl Fence {
         Ok(Some(fence))
     }
 
-    /// Follows renewals. Just before the deadline it kills the pod's cgroup, which also covers an init that has lost its tie.
+    /// Moves the timer forward when the leases have been renewed. Just before the deadline it kills the pod's cgroup, which also
+    /// covers an init that has lost its parent-death signal.
     pub fn refresh(&mut self, task: &ShimTask) {
         let now = base::env::boot_millis();
         if Duration::from_millis(now - self.last_poll) < POLL_INTERVAL / 2 {

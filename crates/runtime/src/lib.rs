@@ -1,11 +1,11 @@
-//! Runs pods: OCI containers through libcontainer, system containers through LXC, both behind [`driver::Runtime`].
+//! Runs pods: OCI containers through libcontainer and system containers through LXC, both behind [`driver::Runtime`].
 //!
-//! Each pod has a **shim**, a small process of our own binary that is the parent of its containers, writes their logs and
-//! records how they ended. It does not need the agent: an agent that starts again finds shims by their sockets.
+//! Each pod has a **shim**, a small process of the Roost binary. The shim is the parent of the pod's containers, writes their
+//! logs and records how they exited. It does not depend on the agent: a restarted agent finds the shims by their sockets.
 //!
-//! *Invariants:* everything of a pod lies in the directories of [`Options`] and in its cgroup, and is gone after
-//! `remove`; mounts of a root exist only in the container's own mount namespace and end with its last process; an exit is
-//! on disk before anybody can see that the pod has ended.
+//! *Invariants:* all state of a pod is in the directories of [`Options`] and in the pod's cgroup, and `remove` deletes it. The
+//! mounts of a root file system exist only in the container's mount namespace, and disappear with its last process. The exit
+//! record is on disk before the pod is reported as stopped.
 
 mod cgroup;
 mod container;
@@ -29,22 +29,23 @@ pub use oci::Oci;
 
 use std::{ffi::OsString, path::PathBuf};
 
-/// Where a runtime keeps things and how it starts its shims.
+/// The directories that a runtime uses, and the command that starts its shims.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Lost at reboot: sockets, bundles. Usually `/run/roost/pods`.
+    /// The directory for sockets and OCI bundles, which a reboot clears. Usually `/run/roost/pods`.
     pub run_dir: PathBuf,
-    /// Kept: writable layers, exit records. Usually `/var/lib/roost/pods`. On a file system that overlay can write to.
+    /// The persistent directory for writable layers and exit records. Usually `/var/lib/roost/pods`. Its file system must be
+    /// usable as an overlayfs upper directory.
     pub state_dir: PathBuf,
-    /// Kept until a pod is removed: what containers wrote.
+    /// The directory for container logs, which are kept until the pod is removed.
     pub log_dir: PathBuf,
-    /// Cgroup below which each pod has its own: `roost`.
+    /// The parent cgroup of all pod cgroups. Usually `roost`.
     pub cgroup_parent: String,
-    /// Program and first arguments that end in [`shim::main`], as `["/usr/bin/roost", "shim"]`.
+    /// The program and leading arguments that run [`shim::main`], such as `["/usr/bin/roost", "shim"]`.
     pub shim: Vec<OsString>,
 }
 
-/// Removes the cgroup all pods lie in, once they are removed: the last thing before the server is as it was.
+/// Removes the parent cgroup of all pods. This is the last step in cleaning up a server, after all pods have been removed.
 pub fn remove_cgroup_parent(parent: &str) -> Result<()> {
     cgroup::CgroupLayout::detect()?.remove(parent)
 }

@@ -1,4 +1,4 @@
-//! Application containers: [`driver::Runtime`] on libcontainer.
+//! Application containers: implements [`driver::Runtime`] with libcontainer.
 
 use crate::{Error, Options, Result, engine::Engine, exec};
 use api::{
@@ -15,7 +15,8 @@ pub struct Oci {
 }
 
 impl Oci {
-    /// Finds and watches what runs already. `changed` is called whenever a pod ends or is found ended.
+    /// Creates the runtime and watches the pods that are already running. `changed` is called whenever a pod exits or is found to
+    /// have exited.
     pub fn new(options: Options, changed: PodChanged) -> Result<Self> {
         Ok(Self { engine: Engine::new(options, ContainerKind::App, changed)? })
     }
@@ -85,7 +86,7 @@ impl Adjust for Oci {
     }
 }
 
-/// Why containers cannot be run here, if so.
+/// Returns the reason why this server cannot run application containers, or `None` if it can.
 fn unavailable_reason() -> Option<String> {
     if !nix::unistd::geteuid().is_root() {
         return Some("containers are run by root only: start the agent as root".to_owned());

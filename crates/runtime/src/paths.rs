@@ -1,4 +1,4 @@
-//! Where everything of a pod lies. The only place that knows names of files.
+//! The paths of a pod's files and directories. All file names are defined here.
 
 use crate::{Error, Result};
 use api::{InstanceId, Name};
@@ -12,24 +12,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Directories of one pod.
+/// The directories of one pod.
 ///
-/// `run` is lost at reboot: socket, bundle, mount points. `state` is kept over stop and start: what was asked for, how the
-/// last run ended, the writable layers. `log` holds what the containers wrote.
+/// `run` holds the socket, bundles and mount points, and is cleared by a reboot. `state` persists across restarts, and holds the
+/// pod's configuration, exit record and writable layers. `log` holds the container logs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodPaths {
-    /// Below [`crate::Options::run_dir`].
+    /// The pod's directory in [`crate::Options::run_dir`].
     pub run: PathBuf,
-    /// Below [`crate::Options::state_dir`].
+    /// The pod's directory in [`crate::Options::state_dir`].
     pub state: PathBuf,
-    /// Below [`crate::Options::log_dir`].
+    /// The pod's directory in [`crate::Options::log_dir`].
     pub log: PathBuf,
 }
 
 /// Name of the control socket in the run directory.
 pub const SOCKET: &str = "control.sock";
 
-/// The control socket in an open run directory, as a path that is short whatever the directory's name: a socket's has 107 bytes at most.
+/// Returns the path of the control socket through the descriptor of an open run directory. This keeps it within the limit of 107
+/// bytes for socket paths, however long the directory's path is.
 pub fn socket_in(directory: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()).into()
 }
@@ -48,39 +49,37 @@ impl PodPaths {
         locked.map(Some).map_err(|(_, error)| Error::io("lock", &self.state, error))
     }
 
-    /// The directories of this pod.
     pub fn new(options: &crate::Options, id: InstanceId) -> Self {
         let name = id.to_string();
         Self { run: options.run_dir.join(&name), state: options.state_dir.join(&name), log: options.log_dir.join(&name) }
     }
 
-    /// What the shim is told.
+    /// Returns the file from which the shim reads its task.
     pub fn task_file(&self) -> PathBuf {
         self.run.join("shim.json")
     }
 
-    /// What was asked for last.
+    /// Returns the file with the pod's most recent configuration.
     pub fn pod_file(&self) -> PathBuf {
         self.state.join("pod.json")
     }
 
-    /// How the last run ended.
+    /// Returns the file with the exit record of the last run.
     pub fn exit_file(&self) -> PathBuf {
         self.state.join("exit.json")
     }
 
-    /// Log of a container.
     pub fn log_file(&self, container: &Name) -> PathBuf {
         self.log.join(format!("{container}.log"))
     }
 
-    /// Paths of one of its containers.
+    /// Returns the paths of one container of the pod.
     pub fn container(&self, name: &Name) -> ContainerPaths {
         ContainerPaths { run: self.run.join("c").join(name.as_str()), state: self.state.join("c").join(name.as_str()) }
     }
 }
 
-/// FNV-1a with 64 bits (RFC 9923).
+/// Computes the 64-bit FNV-1a hash (RFC 9923).
 fn fingerprint(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
@@ -93,90 +92,92 @@ pub struct ContainerPaths {
 }
 
 impl ContainerPaths {
-    /// Where parts of volumes are mounted first.
+    /// Returns the directory in which volume subpaths are mounted before they are bound into the container.
     pub fn subpaths(&self) -> PathBuf {
         self.run.join("subpaths")
     }
 
-    /// Holds `config.json`.
+    /// Returns the OCI bundle directory, which holds `config.json`.
     pub fn bundle(&self) -> PathBuf {
         self.run.join("bundle")
     }
 
-    /// Mount point of the root, in the container's own mount namespace.
+    /// Returns the mount point of the root file system in the container's own mount namespace.
     pub fn root(&self) -> PathBuf {
         self.run.join("root")
     }
 
-    /// Mount point of the root in the server's mount namespace, while the container is stopped and somebody looks.
+    /// Returns the mount point of the root file system in the host's mount namespace. It is used to access the files of a stopped
+    /// container.
     pub fn view(&self) -> PathBuf {
         self.run.join("view")
     }
 
-    /// Short links to layers, and mount points of layers and volumes with shifted owners.
+    /// Returns the directory of short symlinks to the image layers, or of their ID-mapped mounts.
     pub fn layers(&self) -> PathBuf {
         self.run.join("layers")
     }
 
-    /// The writable layer.
+    /// Returns the writable layer, which is the overlayfs upper directory.
     pub fn upper(&self) -> PathBuf {
         self.state.join("upper")
     }
 
-    /// What the overlay file system needs beside the writable layer.
+    /// Returns the overlayfs work directory.
     pub fn work(&self) -> PathBuf {
         self.state.join("work")
     }
 
-    /// Generated `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
+    /// Returns the path of the generated `hosts`, `hostname` or `resolv.conf` file.
     pub fn etc(&self, file: &str) -> PathBuf {
         self.state.join("etc").join(file)
     }
 
-    /// The host name that a whole system was given last.
+    /// Returns the file that stores the host name last assigned to a system container.
     pub fn last_hostname(&self) -> PathBuf {
         self.state.join("given-name")
     }
 
-    /// State of the library that makes containers.
+    /// Returns libcontainer's state directory.
     pub fn libcontainer_state(&self) -> PathBuf {
         self.run.join("oci")
     }
 
-    /// What the library writes to instead of the kernel's `cgroup.procs`.
+    /// Returns the regular file that libcontainer writes to instead of the kernel's `cgroup.procs`.
     pub fn dummy_procs_file(&self) -> PathBuf {
         self.run.join("cgroup.procs")
     }
 
-    /// Where the server's cgroups are while the container is made, in a mount namespace of its own.
+    /// Returns the directory to which the cgroup mounts are moved, in a private mount namespace, while the container is created.
     pub fn hierarchies(&self) -> PathBuf {
         self.run.join("cgroups")
     }
 
-    /// Mount point of a `/sys` that shows the pod's network.
+    /// Returns the mount point of the sysfs for the pod's network namespace.
     pub fn sysfs(&self) -> PathBuf {
         self.run.join("sys")
     }
 
-    /// Configuration and log of LXC, and what is added to its list of refused system calls.
+    /// Returns the directory for LXC's configuration, log and seccomp profile.
     pub fn lxc(&self) -> PathBuf {
         self.run.join("lxc")
     }
 
-    /// What LXC calls the container: one name for each in a network namespace, where its socket is, and the same for ever. LXC's own
-    /// place for this is a directory that root inside may enter, which ours are not.
+    /// Returns the container's name in LXC, a stable hash of its run directory. The name must be unique in the network namespace
+    /// that holds LXC's command socket. LXC normally separates containers by `lxcpath`, but root in the container must be able to
+    /// enter that, and it cannot enter Roost's directories.
     pub fn lxc_name(&self) -> String {
         format!("roost-{:016x}", fingerprint(self.run.as_os_str().as_encoded_bytes()))
     }
 }
 
-/// Makes a directory and those above it. Only root enters what is made.
+/// Creates a directory and its missing parents with mode 0700.
 pub fn create_private_dir(directory: &Path) -> Result<()> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(|e| Error::io("create", directory, e))
 }
 
-/// Leaves what a library has written down in a directory to root only: it is what people gave.
+/// Makes a directory tree accessible only to root. This is used for libcontainer's state, which contains user-supplied values.
 pub fn restrict_to_root(directory: &Path) -> Result<()> {
     let own = |path: &Path, mode| set_permissions(path, Permissions::from_mode(mode)).map_err(|e| Error::io("close", path, e));
     own(directory, 0o700)?;
@@ -190,7 +191,7 @@ pub fn restrict_to_root(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Names of directory entries that are instance ids.
+/// Returns the instance ids that have an entry in `directory`, sorted.
 pub fn ids_in(directory: &Path) -> std::io::Result<Vec<InstanceId>> {
     let entries = match std::fs::read_dir(directory) {
         Ok(entries) => entries,

@@ -1,4 +1,4 @@
-//! What agent and shim tell each other: the order to start, the state while it runs, the record of how it ended.
+//! The data that the agent and a shim exchange: the task to start a pod, the state of the running pod, and its exit record.
 
 use crate::{Error, Result, error::StartFailure, paths::PodPaths};
 use api::{Name, Timestamp, spec::ContainerKind};
@@ -11,87 +11,83 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Largest file of ours that is read back.
+/// Maximum number of bytes read from a record file.
 const FILE_MAX: u64 = 16 << 20;
 
-/// All a shim needs to run a pod.
+/// The input that a shim needs to run a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShimTask {
-    /// What to run.
     pub pod: PodRun,
-    /// Where.
     pub paths: PodPaths,
-    /// Cgroup below which the pod's own is made, without a leading slash.
+    /// The parent of the pod's cgroup, without a leading slash.
     pub cgroup_parent: String,
 }
 
-/// Kind of a pod's containers: they are all of one.
+/// Returns the kind of a pod's containers, which all have the same kind.
 pub fn kind_of(pod: &PodRun) -> ContainerKind {
     pod.containers.first().map_or(ContainerKind::App, |c| c.kind)
 }
 
-/// What a shim says of its pod while it runs.
+/// The state of a running pod, as reported by its shim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Running {
-    /// When its first program started.
+    /// The time at which the pod's first container started.
     pub started: Timestamp,
-    /// Each container, in the pod's order.
+    /// The state of each container, in the order of the pod's spec.
     pub containers: Vec<RunningContainer>,
 }
 
-/// One container while its pod runs.
+/// The state of one container of a running pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunningContainer {
-    /// Its name in the pod.
     pub name: Name,
-    /// Main process in the server's numbering, while it lives.
+    /// The host pid of the main process, while it is running.
     pub pid: Option<i32>,
-    /// How it ended.
+    /// The exit code, once the container has exited.
     pub exit_code: Option<i32>,
-    /// Where it stands in the pod's order. Older shims do not say that.
+    /// The container's progress in the pod's start order. Older shims do not report it.
     #[serde(default)]
     pub turn: Option<StartState>,
 }
 
 impl Running {
-    /// Whether some containers have not begun.
+    /// Whether any container is still waiting to start.
     pub fn is_waiting(&self) -> bool {
         self.containers.iter().any(|container| matches!(container.turn, Some(StartState::After(_) | StartState::Next)))
     }
 }
 
-/// How a run ended. Written once, by rename, before anybody can see that it has ended.
+/// The outcome of a pod's run. It is written once, atomically, before the pod is reported as stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitRecord {
-    /// When it began; none if it never did.
+    /// The start time, or `None` if the pod never started.
     pub started: Option<Timestamp>,
-    /// When it ended.
     pub ended: Timestamp,
     /// Exit code of the first container.
     pub exit_code: i32,
-    /// Why, when there is more to say than the code.
+    /// The reason for the exit, if the code alone does not explain it.
     pub message: Option<String>,
 }
 
-/// Bytes that are taken on the disk for the record when a run begins, so that it can be written when the disk is full.
+/// The disk space reserved for the exit record when a run starts, so that the record can be written on a full disk.
 const EXIT_RESERVE_BYTES: usize = 4096;
-/// Longest message that surely fits.
+/// The longest message, in characters, that is certain to fit in the reserved space.
 const MAX_EXIT_MESSAGE_CHARS: usize = 600;
 
 impl ExitRecord {
-    /// Takes the room. Where there is none, a program may run all the same.
+    /// Reserves disk space for the record. The pod may still run if this fails.
     pub fn reserve_space(path: &Path) -> std::io::Result<()> {
         create(&reserve_path(path))?.write_all(&[b' '; EXIT_RESERVE_BYTES])
     }
 
-    /// Writes the record, in the room that was taken if need be.
+    /// Writes the record, falling back to the reserved space if the normal write fails.
     pub fn write(&self, path: &Path) -> Result<()> {
         let written = write_json(path, self).or_else(|error| self.write_reserved(path).map_err(|_| error));
         let _ = fs::remove_file(reserve_path(path));
         written
     }
 
-    /// Blanks behind the value are no harm to who reads it.
+    /// Writes the record over the start of the reserved file. JSON parsers ignore the spaces that remain after it.
     fn write_reserved(&self, path: &Path) -> std::io::Result<()> {
         let message = self.message.as_ref().map(|message| message.chars().take(MAX_EXIT_MESSAGE_CHARS).collect());
         let text = serde_json::to_vec(&Self { message, ..self.clone() })?;
@@ -105,23 +101,23 @@ fn reserve_path(path: &Path) -> PathBuf {
     path.with_extension("room")
 }
 
-/// First message of a shim, one line: it runs, or why not.
+/// The one-line message in which a new shim reports whether the pod started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Started {
-    /// All containers run.
+    /// The pod is running.
     Running(Running),
-    /// None runs; everything was taken back.
+    /// The start failed and was rolled back. No container is running.
     Failed(StartFailure),
 }
 
-/// Writes a value as JSON so that a reader sees the old file or the new one, never half.
+/// Writes a value as JSON atomically, so that a reader sees either the old file or the new one.
 pub fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<()> {
     let text = serde_json::to_vec(value).map_err(|e| Error::text(format!("cannot encode {}: {e}", path.display())))?;
     write_file(path, &text)
 }
 
-/// A new file that only root reads: what people gave is in it.
+/// Creates a file that only root can read, because it holds user-supplied values.
 fn create(path: &Path) -> std::io::Result<fs::File> {
     fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
@@ -140,7 +136,7 @@ pub fn write_file(path: &Path, content: &[u8]) -> Result<()> {
     })
 }
 
-/// Reads JSON back; none if there is no such file.
+/// Reads a JSON file. Returns `None` if it does not exist.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     use std::io::Read as _;
     let file = match fs::File::open(path) {
@@ -162,7 +158,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().join("exit.json");
         ExitRecord::reserve_space(&path).unwrap();
-        // A directory of the new file's name stands for a full disk.
+        // A directory with the temporary file's name simulates a full disk.
         let new = path.with_extension(format!("new{}", std::process::id()));
         fs::create_dir(&new).unwrap();
         let message = Some("\u{1}".repeat(10_000));

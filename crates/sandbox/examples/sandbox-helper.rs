@@ -1,4 +1,4 @@
-//! The smallest binary that a sandbox can be made of: what the integration tests use instead of `roost`.
+//! The smallest binary that can run a sandbox. The integration tests use it instead of `roost`.
 
 use sandbox::{Options, Sandbox};
 use std::{ffi::OsString, process::ExitCode};
@@ -15,7 +15,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `up NAME BASE SERVERS`, for tests that kill it half way.
+/// Implements `up NAME BASE SERVERS`, so that tests can kill the creation of a sandbox half way.
 fn up(args: Vec<OsString>) -> ExitCode {
     let [name, base_dir, servers] = args.as_slice() else { return ExitCode::FAILURE };
     let options = Options { name: name.to_string_lossy().into_owned(), base_dir: base_dir.into(), ..Options::default() };

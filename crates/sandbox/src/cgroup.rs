@@ -1,6 +1,7 @@
-//! Control groups of a sandbox, in every hierarchy the machine has: `roost-sandbox/<sandbox>/<server>`.
+//! The cgroups of a sandbox, in every hierarchy of the machine: `roost-sandbox/<sandbox>/<server>`.
 //!
-//! *Invariant:* nothing outside of `roost-sandbox` is written, but for controllers switched on for it on a pure v2 machine.
+//! *Invariant:* nothing outside `roost-sandbox` is written, except to enable controllers for it on a machine with only cgroups
+//! v2.
 
 use crate::{
     error::{Result, SandboxError},
@@ -13,19 +14,19 @@ use std::{
     time::Duration,
 };
 
-/// How long killed processes and emptied groups may take to go.
+/// The timeout for killed processes to exit and for empty cgroups to be removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Controllers that a pure v2 machine hands down to servers, if it has them.
+/// The cgroup v2 controllers that are enabled for servers, if the machine has them.
 const CONTROLLERS: [&str; 6] = ["cpu", "cpuset", "io", "memory", "pids", "hugetlb"];
-/// How often a group is made anew that another sandbox's end removed meanwhile.
+/// The number of attempts to create a cgroup. Taking down another sandbox may remove the shared parent at the same time.
 const MAX_CREATE_ATTEMPTS: u32 = 8;
 
-/// One mounted hierarchy.
+/// A mounted cgroup hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hierarchy {
-    /// Where it is mounted.
+    /// The hierarchy's mount point.
     pub mount: PathBuf,
-    /// Mount options that name it (`cpu,cpuacct`, `name=systemd`); none for the v2 hierarchy.
+    /// The mount options that identify a v1 hierarchy (`cpu,cpuacct`, `name=systemd`), or `None` for the v2 hierarchy.
     pub options: Option<String>,
 }
 
@@ -40,13 +41,13 @@ impl Hierarchy {
     }
 }
 
-/// The hierarchies this process sees.
+/// Lists the cgroup hierarchies that are mounted in this process's namespace.
 pub fn hierarchies() -> Result<Vec<Hierarchy>> {
     let text = fs::read_to_string("/proc/self/mountinfo").map_err(SandboxError::io("read /proc/self/mountinfo"))?;
     Ok(parse(&text))
 }
 
-/// Hierarchies in a mount table (proc(5), `mountinfo`), each once, whole ones only.
+/// Parses the hierarchies in a `mountinfo` table (proc(5)). Each is listed once, and mounts of a subtree are skipped.
 fn parse(mountinfo: &str) -> Vec<Hierarchy> {
     let mut found: Vec<Hierarchy> = Vec::new();
     for hierarchy in mountinfo.lines().filter_map(parse_line) {
@@ -71,25 +72,25 @@ fn parse_line(line: &str) -> Option<Hierarchy> {
     (root == "/").then(|| Hierarchy { mount: point.into(), options })
 }
 
-/// The options that say which hierarchy it is, without those that say how it is mounted.
+/// Keeps the mount options that identify a hierarchy, and drops the generic ones.
 fn identifying_options(options: &str) -> String {
     const GENERIC_OPTIONS: [&str; 7] = ["rw", "ro", "xattr", "clone_children", "noprefix", "none", "cpuset_v2_mode"];
     let names = |option: &&str| !GENERIC_OPTIONS.contains(option) && !option.starts_with("release_agent=");
     options.split(',').filter(names).collect::<Vec<_>>().join(",")
 }
 
-/// The groups of one sandbox.
+/// Operates on a sandbox's cgroups in all hierarchies at once.
 pub struct Cgroups {
     hierarchies: Vec<Hierarchy>,
 }
 
 impl Cgroups {
-    /// With the hierarchies this process sees.
+    /// Discovers the hierarchies that are mounted in this process's namespace.
     pub fn find() -> Result<Self> {
         Ok(Self { hierarchies: hierarchies()? })
     }
 
-    /// Makes a group in every hierarchy; their directories.
+    /// Creates a cgroup in every hierarchy, and returns its directories.
     pub fn create(&self, group: &str) -> Result<Vec<PathBuf>> {
         self.hierarchies.iter().map(|hierarchy| create_in_hierarchy(hierarchy, group)).collect()
     }
@@ -103,7 +104,7 @@ impl Cgroups {
         self.hierarchies.iter().map(move |h| h.mount.join(group)).filter(|dir| dir.is_dir())
     }
 
-    /// Whether the group is there in any hierarchy.
+    /// Whether the cgroup exists in any hierarchy.
     pub fn exists(&self, group: &str) -> bool {
         self.directories(group).next().is_some()
     }
@@ -115,7 +116,7 @@ impl Cgroups {
         pids
     }
 
-    /// Lets frozen processes run, for in a v1 freezer not even a kill gets through.
+    /// Thaws the cgroup and its descendants, because the v1 freezer blocks even `SIGKILL`.
     fn thaw(&self, group: &str) {
         for dir in self.directories(group).flat_map(|dir| tree(&dir)) {
             let state = dir.join("freezer.state");
@@ -125,10 +126,10 @@ impl Cgroups {
         }
     }
 
-    /// Kills the first processes of servers in the group, and waits until they are dead.
+    /// Kills the init processes of the servers in `group`, and waits until they are dead.
     ///
-    /// A first process ends only after all others of its server. An agent can freeze a container until it dies itself, so the group is
-    /// thawed at every look.
+    /// An init process exits only after all other processes of its server. An agent may still freeze a container before it dies,
+    /// so the cgroup is thawed again on every poll.
     pub fn kill_inits(&self, group: &str, inits: &[Process]) -> Result<()> {
         inits.iter().for_each(|process| process.signal(Signal::SIGKILL));
         let mut alive = None;
@@ -142,7 +143,7 @@ impl Cgroups {
         })
     }
 
-    /// Waits until no process is left in the group or below.
+    /// Waits until the cgroup and its descendants have no processes. Returns false on timeout.
     pub fn wait_empty(&self, group: &str) -> bool {
         wait_until(REMOVAL_TIMEOUT, || {
             self.thaw(group);
@@ -150,7 +151,7 @@ impl Cgroups {
         })
     }
 
-    /// Kills every process in the group and below, again and again until none is left.
+    /// Repeatedly kills every process in the cgroup and its descendants, until none is left.
     pub fn kill(&self, group: &str) -> Result<()> {
         let empty = wait_until(REMOVAL_TIMEOUT, || {
             let members = self.members(group);
@@ -161,13 +162,13 @@ impl Cgroups {
         if empty { Ok(()) } else { Err(removal_timeout_error(group)) }
     }
 
-    /// Removes the group and everything below from every hierarchy.
+    /// Removes the cgroup and its descendants from every hierarchy.
     pub fn remove(&self, group: &str) -> Result<()> {
         let gone = wait_until(REMOVAL_TIMEOUT, || {
             self.directories(group).for_each(|dir| tree(&dir).iter().rev().for_each(|dir| drop(fs::remove_dir(dir))));
             !self.exists(group)
         });
-        // The groups above are shared with other sandboxes: they go with the last one.
+        // The parent cgroups are shared with other sandboxes, so removing them succeeds only for the last one.
         for dir in self.hierarchies.iter().map(|h| h.mount.join(group)) {
             let above = dir.ancestors().skip(1).take(Path::new(group).components().count().saturating_sub(1));
             above.take_while(|dir| fs::remove_dir(dir).is_ok()).for_each(drop);
@@ -211,7 +212,8 @@ fn create_levels(hierarchy: &Hierarchy, group: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Switches on, for the groups below, the controllers this group has. One that cannot be is left off: limits on it then say so.
+/// Enables this cgroup's controllers for its children. A controller that cannot be enabled is skipped, and setting its limits
+/// fails later.
 pub fn enable_controllers(dir: &Path) {
     let has = fs::read_to_string(dir.join("cgroup.controllers")).unwrap_or_default();
     let on = fs::read_to_string(dir.join("cgroup.subtree_control")).unwrap_or_default();
@@ -221,7 +223,8 @@ pub fn enable_controllers(dir: &Path) {
     }
 }
 
-/// A v1 cpuset group takes no process before it has CPUs and memory nodes (kernel documentation, cgroup-v1/cpusets, 1.6).
+/// Copies the parent's CPUs and memory nodes to a v1 cpuset cgroup, which accepts no process without them (kernel documentation,
+/// cgroup-v1/cpusets, 1.6).
 fn fill_cpuset(above: &Path, dir: &Path) -> io::Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         if fs::read_to_string(dir.join(file))?.trim().is_empty() {
@@ -231,7 +234,7 @@ fn fill_cpuset(above: &Path, dir: &Path) -> io::Result<()> {
     fs::write(dir.join("cgroup.clone_children"), "1")
 }
 
-/// A group and all below it, from the top.
+/// Lists a cgroup's directory and all its descendants, parents first.
 fn tree(top: &Path) -> Vec<PathBuf> {
     let mut found = vec![top.to_owned()];
     let mut next = 0;
@@ -244,13 +247,13 @@ fn tree(top: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Processes right in this group. Zero is one that this process cannot see.
+/// Lists the pids that are directly in this cgroup. Processes outside this PID namespace appear as 0 and are skipped.
 fn members(dir: &Path) -> Vec<i32> {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     text.lines().filter_map(|line| line.trim().parse().ok()).filter(|pid| *pid > 0).collect()
 }
 
-/// Kills a process if, with a handle of it in hand, it is still in the group: its number may be used anew.
+/// Kills a process if it is still in the cgroup after its pidfd has been opened. That guards against pid reuse.
 fn kill_member(pid: i32, group: &str) {
     let Some(handle) = process::pidfd(pid) else { return };
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
@@ -259,7 +262,7 @@ fn kill_member(pid: i32, group: &str) {
     }
 }
 
-/// Whether a line of `/proc/<pid>/cgroup` (cgroups(7)) is this group or below it.
+/// Whether a line of `/proc/<pid>/cgroup` (cgroups(7)) names this cgroup or one of its descendants.
 fn is_within(line: &str, group: &str) -> bool {
     let path = line.splitn(3, ':').nth(2).unwrap_or_default().trim_start_matches('/');
     path.strip_prefix(group).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -1,6 +1,6 @@
-//! Starts the processes that stay: they leave the command that starts them behind, and say when they are ready.
+//! Starts the sandbox's daemons (switch, init and relay), which detach from the starting command and report when they are ready.
 //!
-//! The word between both sides is lines on the child's standard output: `pid N`, then `ok` or `error <why>`.
+//! The report consists of lines on the child's standard output: `pid N`, and either `ok` or `error <why>`.
 
 use crate::{
     error::{Result, SandboxError},
@@ -22,32 +22,32 @@ use std::{
     time::Duration,
 };
 
-/// How long a process may take to say it is ready.
+/// The timeout for a daemon to report that it is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The longest word a process may say before that.
+/// The maximum size of a daemon's start report in bytes.
 const MAX_REPORT_BYTES: usize = 4096;
 
-/// A started process that has not said yet that it is ready.
+/// A daemon that has been started and has not yet reported that it is ready.
 pub struct Starting {
     what: String,
     child: Child,
 }
 
-/// A ready process. It goes on when [`Ready::go`] is called, and ends if that never happens.
+/// A daemon that is ready. It continues when [`Ready::resume`] is called, and exits if this value is dropped first.
 pub struct Ready {
-    /// Which process stays.
+    /// The daemon's process.
     pub process: Process,
     stdin: Option<ChildStdin>,
 }
 
 impl Ready {
-    /// Everything around it is ready too.
+    /// Lets the daemon continue, after the caller has finished setting up its environment.
     pub fn resume(mut self) -> Result<()> {
         self.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(b"g")).map_err(SandboxError::io("speak to a server's init"))
     }
 }
 
-/// Makes a command join these control groups before it begins.
+/// Configures `command` to join these cgroups before it executes.
 pub fn join_cgroups(command: &mut Command, groups: &[PathBuf]) -> Result<()> {
     let open = |dir: &PathBuf| {
         let path = dir.join("cgroup.procs");
@@ -59,7 +59,7 @@ pub fn join_cgroups(command: &mut Command, groups: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// Starts a process that is going to stay; `log` gets what it complains about.
+/// Starts a daemon, with its standard error redirected to `log`.
 pub fn start(what: &str, mut command: Command, log: File) -> Result<Starting> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
     let child = command.spawn().map_err(SandboxError::io(format!("start {what}")))?;
@@ -67,14 +67,14 @@ pub fn start(what: &str, mut command: Command, log: File) -> Result<Starting> {
 }
 
 impl Starting {
-    /// Waits for its word.
+    /// Waits for the daemon's start report.
     pub fn wait_until_ready(mut self) -> Result<Ready> {
         let word = self.child.stdout.take().map_or(Ok(String::new()), read_report);
         let stdin = self.child.stdin.take();
         if word.is_err() {
             let _ = self.child.kill();
         }
-        // The one we started ends at once; the one that stays is its child.
+        // The direct child exits at once, and the daemon is its child.
         let _ = self.child.wait();
         let failed = |why: String| SandboxError::Start { what: self.what.clone(), why };
         let word = word.map_err(|error| failed(error.to_string()))?;
@@ -83,7 +83,7 @@ impl Starting {
     }
 }
 
-/// Reads until there is an `ok`, an `error`, or the end.
+/// Reads a start report until it is complete, too long or the pipe is closed.
 fn read_report(mut from: std::process::ChildStdout) -> io::Result<String> {
     let deadline = base::env::instant() + READY_TIMEOUT;
     let (mut word, mut buffer) = (Vec::new(), [0; 512]);
@@ -106,12 +106,12 @@ fn read_report(mut from: std::process::ChildStdout) -> io::Result<String> {
 
 fn is_complete(report: &[u8]) -> bool {
     let word = String::from_utf8_lossy(report);
-    // The number comes from one process and the verdict from another, in either order.
+    // The pid and the result come from different processes, so they may arrive in either order.
     word.split_inclusive('\n').any(|line| line.starts_with("error") && line.ends_with('\n'))
         || (word.contains("ok\n") && word.split_inclusive('\n').any(|line| line.starts_with("pid ") && line.ends_with('\n')))
 }
 
-/// The number in a good word, the reason in a bad one.
+/// Returns the pid from a successful start report, or the reason from a failed one.
 fn parse_report(report: &str) -> Result<i32, String> {
     if let Some(why) = report.lines().find_map(|line| line.strip_prefix("error ")) {
         return Err(why.to_owned());
@@ -120,7 +120,7 @@ fn parse_report(report: &str) -> Result<i32, String> {
     pid.filter(|_| report.lines().any(|line| line == "ok")).ok_or_else(|| "it ended without a word".to_owned())
 }
 
-/// In the started process: leaves a child behind that does `work`, and ends.
+/// Forks a detached daemon that runs `work`. The parent prints the daemon's pid and returns.
 pub fn daemonize(work: impl FnOnce() -> ExitCode) -> ExitCode {
     // SAFETY: these programs have one thread.
     match unsafe { fork() } {
@@ -134,9 +134,9 @@ pub fn daemonize(work: impl FnOnce() -> ExitCode) -> ExitCode {
     }
 }
 
-/// What the caller's caller left open (locks, pipes) must not stay open for as long as a server is up.
+/// Closes inherited descriptors, so that locks and pipes of the calling programs do not stay open for as long as a server runs.
 fn close_inherited_fds() {
-    // SAFETY: close_range(2); nothing of ours above standard error is open yet.
+    // SAFETY: this program has not opened any descriptor above standard error yet, so close_range(2) closes none that it owns.
     unsafe { libc::close_range(3, libc::c_uint::MAX, 0) };
 }
 
@@ -144,13 +144,13 @@ fn report_pid(child: Pid) -> ExitCode {
     write_report(&format!("pid {child}\n"))
 }
 
-/// In the started process: it cannot be.
+/// Reports to the starting command that the start has failed.
 pub fn report_error(why: &str) -> ExitCode {
     write_report(&format!("error {}\n", why.replace('\n', " ")));
     ExitCode::FAILURE
 }
 
-/// In the process that stays: ready. Lets go of the command that started it.
+/// Reports that the daemon is ready, and redirects its standard output to `/dev/null` to release the pipe.
 pub fn report_ready() -> io::Result<()> {
     write_report("ok\n");
     let null = File::options().write(true).open("/dev/null")?;
@@ -162,14 +162,14 @@ fn write_report(text: &str) -> ExitCode {
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// In the process that stays: waits for [`Ready::go`]; false if the command that started it is gone.
+/// Blocks the daemon until the starting command calls [`Ready::resume`]. Returns false if that command has exited.
 pub fn wait_for_resume() -> bool {
     let mut byte = [0];
     let went = io::stdin().lock().read_exact(&mut byte).is_ok();
     went && File::open("/dev/null").and_then(|null| redirect_fd(&null, libc::STDIN_FILENO)).is_ok()
 }
 
-/// Makes descriptor `to` mean the same as this file.
+/// Makes the descriptor `to` refer to `file` (dup2(2)).
 pub fn redirect_fd(file: &File, to: i32) -> io::Result<()> {
     // SAFETY: both are open descriptors of this process.
     if unsafe { libc::dup2(file.as_raw_fd(), to) } < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }

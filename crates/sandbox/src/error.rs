@@ -1,107 +1,107 @@
-//! What can go wrong with a sandbox, each as one sentence.
+//! The sandbox's error type and its conversion to API errors.
 
 use std::{io, path::PathBuf};
 
-/// Shorthand of this crate.
+/// A result whose error defaults to [`SandboxError`].
 pub type Result<T, E = SandboxError> = std::result::Result<T, E>;
 
-/// Why a sandbox could not do what was asked.
+/// The reason why a sandbox operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SandboxError {
-    /// The name is not one.
+    /// The sandbox's name is invalid.
     #[error("{0}")]
     Name(api::error::Error),
     /// Too few or too many servers.
     #[error("a sandbox has 1 to {most} servers, not {asked}")]
     Count {
-        /// How many were asked for.
+        /// The requested number of servers.
         asked: u16,
-        /// How many fit on the underlay.
+        /// The maximum number of servers on the underlay.
         most: u16,
     },
-    /// There is one of that name.
+    /// A sandbox with this name already exists.
     #[error("sandbox \"{0}\" exists already (whole, or left by a crash): take it down first")]
     Exists(String),
-    /// There is none of that name.
+    /// No sandbox has this name.
     #[error("there is no sandbox \"{name}\" in {base}")]
     NoSandbox {
-        /// The name asked for.
+        /// The requested name.
         name: String,
-        /// Where it was looked for.
+        /// The base directory that was searched.
         base: PathBuf,
     },
     /// The sandbox has no such server.
     #[error("sandbox \"{sandbox}\" has no server \"{server}\", it has {known}")]
     NoServer {
-        /// The sandbox.
+        /// The sandbox's name.
         sandbox: String,
-        /// The name asked for.
+        /// The requested server name.
         server: String,
-        /// The names there are.
+        /// The names of the existing servers, separated by commas.
         known: String,
     },
-    /// Only a server that is up can do this.
+    /// The operation needs a running server, but this one is powered off.
     #[error("server \"{0}\" is powered off: start it first")]
     Off(String),
-    /// Only a server that is off can be started.
+    /// The server cannot be started because it is already running.
     #[error("server \"{0}\" is up already")]
     On(String),
-    /// Its switch or its state is gone.
+    /// The sandbox's switch has died, or its state file is missing or unusable.
     #[error("sandbox \"{name}\" is broken ({why}): take it down and make it anew")]
     Broken {
-        /// The sandbox.
+        /// The sandbox's name.
         name: String,
-        /// What is missing.
+        /// A description of the damage.
         why: String,
     },
-    /// Another command works on it and does not end.
+    /// Another command held the sandbox's lock until the timeout.
     #[error("sandbox \"{0}\" is held by another command that does not end")]
     Busy(String),
-    /// Servers could not reach the binary.
+    /// The binary is at a path that the servers' own mounts would hide.
     #[error("servers cannot see the binary {0}: put it outside of /run, /proc, /sys, /dev/shm and /var/lib/roost")]
     Hidden(PathBuf),
-    /// A line break would end the argument in the boot file.
+    /// An argument of a boot command is empty or has a line break, which the boot file cannot represent.
     #[error("an argument of a boot command cannot hold a line break")]
     BootArgument,
-    /// The loss of a slow link.
+    /// The packet loss for a slow link is not a valid percentage.
     #[error("a loss of {0} percent is not between 0 and 100")]
     Loss(f32),
-    /// A tool said no.
+    /// An external tool such as `ip` or `tc` failed.
     #[error("`{command}` failed: {stderr}")]
     Tool {
-        /// Program and arguments.
+        /// The program and its arguments.
         command: String,
-        /// Its last words.
+        /// The tool's standard error.
         stderr: String,
     },
-    /// A process of the sandbox did not come up.
+    /// A process of the sandbox failed to start.
     #[error("{what} did not start: {why}")]
     Start {
-        /// Which one.
+        /// A description of the process.
         what: String,
-        /// Its own words.
+        /// The reason for the failure.
         why: String,
     },
-    /// Something stayed that had to go.
+    /// A process or cgroup still existed after the timeout for its removal.
     #[error("{what} is still there after {seconds} seconds")]
     RemovalTimeout {
-        /// What stayed.
+        /// A description of the process or cgroup.
         what: String,
-        /// How long was waited.
+        /// The timeout in seconds.
         seconds: u64,
     },
-    /// The operating system said no.
+    /// A system call failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried, with the path.
+        /// The attempted operation, including its path.
         what: String,
-        /// Its answer.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
 impl SandboxError {
-    /// Wraps an operating system error with what was tried; for `map_err`.
+    /// Returns a closure for `map_err` that wraps an I/O error with the attempted operation.
     pub(crate) fn io<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source: source.into() }

@@ -1,4 +1,4 @@
-//! Where everything of one sandbox lies: its directory, its files, its lock, the names of its control groups and links.
+//! The paths, lock, cgroup names and addresses of one sandbox.
 
 use crate::error::{Result, SandboxError};
 use nix::fcntl::{Flock, FlockArg};
@@ -10,19 +10,19 @@ use std::{
     time::Duration,
 };
 
-/// Servers that fit on the underlay: 10.200.0.1 to .250; .254 is the switch.
+/// The maximum number of servers. They use 10.200.0.1 to 10.200.0.250, and the switch has 10.200.0.254.
 pub const MAX_SERVERS: u16 = 250;
-/// How long one command waits for another to end its work on the same sandbox.
+/// The timeout for acquiring a sandbox's lock while another command holds it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Where servers have something of their own, so that a binary there would be hidden.
+/// The directories that each server mounts over, so that a binary in them would be hidden.
 const HIDDEN_DIRS: [&str; 5] = ["/run", "/proc", "/sys", "/dev/shm", "/var/lib/roost"];
 
-/// Which sandbox, where, and made of which binary.
+/// The name, location and binary of a sandbox.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Its name: several can be up at once, with the same addresses.
+    /// The sandbox's name. Several sandboxes can run at once, and they all use the same addresses.
     pub name: String,
-    /// The directory that sandboxes live in; made if it is missing, removed with the last sandbox.
+    /// The directory that contains all sandboxes. It is created if missing, and removed with the last sandbox.
     pub base_dir: PathBuf,
     /// The `roost` binary, which servers see at the same path.
     pub binary: PathBuf,
@@ -38,24 +38,24 @@ impl Default for Options {
     }
 }
 
-/// The base directory when nobody says another.
+/// The default base directory.
 const DEFAULT_BASE: &str = "/var/lib/roost-sandbox";
 
-/// Paths and names of one sandbox. Nothing here touches the disk, [`Layout::lock`] excepted.
+/// The paths and names of one sandbox. Only [`Layout::lock`] accesses the disk.
 #[derive(Clone, Debug)]
 pub struct Layout {
     /// The sandbox's name.
     pub name: String,
     /// The directory of all sandboxes.
     pub base: PathBuf,
-    /// The directory of this one.
+    /// The directory of this sandbox.
     pub dir: PathBuf,
-    /// Its control group, relative to the root of each hierarchy.
+    /// The sandbox's cgroup, relative to the root of each hierarchy.
     pub cgroup: String,
 }
 
 impl Layout {
-    /// The layout of a sandbox of this name, if it is a name.
+    /// Returns the layout of the sandbox `name` in `base`. Fails if the name is invalid.
     pub fn new(name: &str, base: &Path) -> Result<Self> {
         api::primitives::name::Name::parse("sandbox", name).map_err(SandboxError::Name)?;
         let base = std::path::absolute(base).map_err(SandboxError::io(format!("find {}", base.display())))?;
@@ -73,17 +73,17 @@ impl Layout {
         self.dir.join("state.json")
     }
 
-    /// The control group of a member (a server, or `switch`), relative to the root of each hierarchy.
+    /// Returns the cgroup of a server or of `switch`, relative to the root of each hierarchy.
     pub fn group(&self, member: &str) -> String {
         format!("{}/{member}", self.cgroup)
     }
 
     fn lock_file(&self) -> PathBuf {
-        // Beside the directory, so that the directory can go while the lock is held.
+        // The lock file is outside the sandbox's directory, so that the directory can be removed while the lock is held.
         self.base.join(format!(".{}.lock", self.name))
     }
 
-    /// Takes the sandbox for this command alone; makes the base directory.
+    /// Acquires the sandbox's exclusive lock, and creates the base directory if needed.
     pub fn lock(&self) -> Result<Lock> {
         let deadline = base::env::instant() + LOCK_TIMEOUT;
         loop {
@@ -102,12 +102,12 @@ impl Layout {
         fs::create_dir_all(&self.base).map_err(SandboxError::io(format!("make {}", self.base.display())))?;
         let file = match fs::File::options().create(true).truncate(false).write(true).open(&path) {
             Ok(file) => file,
-            // The last sandbox went down meanwhile and took the base directory along: make it again.
+            // The base directory was just removed with the last sandbox. The next attempt creates it again.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(SandboxError::io(format!("open {}", path.display()))(error)),
         };
         let Ok(file) = Flock::lock(file, FlockArg::LockExclusiveNonblock) else { return Ok(None) };
-        // Whoever held it before us may have removed the file: then the lock is on nothing.
+        // The previous holder may have deleted the file, and a lock on a deleted file excludes nothing.
         let same = match (file.metadata(), fs::metadata(&path)) {
             (Ok(held), Ok(named)) => held.ino() == named.ino() && held.dev() == named.dev(),
             _ => false,
@@ -116,14 +116,14 @@ impl Layout {
     }
 }
 
-/// A sandbox held by this command; let go when dropped.
+/// The exclusive lock on a sandbox, which is released on drop.
 pub struct Lock {
     file: Flock<fs::File>,
     path: PathBuf,
 }
 
 impl Lock {
-    /// Lets go and removes the lock file: the sandbox is no more.
+    /// Deletes the lock file and releases the lock, after the sandbox has been removed.
     pub fn remove(self) -> Result<()> {
         let removed = fs::remove_file(&self.path);
         drop(self.file);
@@ -131,7 +131,8 @@ impl Lock {
     }
 }
 
-/// Sandboxes of one name in different base directories must not share a control group; the usual directory needs no mark.
+/// Returns a sandbox's cgroup. Outside the default base directory the name includes a hash of the directory, so that sandboxes
+/// with the same name do not share a cgroup.
 fn cgroup_name(name: &str, base: &Path) -> String {
     if base == Path::new(DEFAULT_BASE) {
         return format!("roost-sandbox/{name}");
@@ -145,7 +146,7 @@ fn cgroup_name(name: &str, base: &Path) -> String {
     format!("roost-sandbox/{name}@{hash:08x}")
 }
 
-/// Refuses a binary that servers would not see at its path.
+/// Returns the binary's canonical path. Fails if the servers' own mounts would hide it.
 pub fn check_binary(binary: &Path) -> Result<PathBuf> {
     let real = fs::canonicalize(binary).map_err(SandboxError::io(format!("find the binary {}", binary.display())))?;
     if HIDDEN_DIRS.iter().any(|hidden| real.starts_with(hidden)) {
@@ -159,8 +160,8 @@ pub fn address(index: u16) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 200, 0, 0)) + u32::from(index))
 }
 
-/// The hardware address of that server: the same after every start, so that the neighbours' caches stay right.
-/// Locally administered (second bit of the first byte, IEEE 802).
+/// Returns the MAC address of the server with this index. It is the same after every start, so that ARP caches stay valid. The
+/// address is locally administered (second bit of the first byte, IEEE 802).
 pub fn hardware_address(index: u16) -> String {
     let [high, low] = index.to_be_bytes();
     format!("02:52:53:00:{high:02x}:{low:02x}")

@@ -1,13 +1,13 @@
-//! A real cluster of several servers on one machine: each server is an init process in namespaces of its own, on an underlay
-//! network that touches nothing of the machine's, with faults on demand.
+//! Runs a real cluster of several servers on one machine. Each server is an init process in its own namespaces. The servers share
+//! an underlay network that is separate from the machine's, and faults can be injected on demand.
 //!
-//! *For:* users who want to see a cluster without machines, and Roost's own tests.
-//! *Invariant:* a sandbox is found again from its directory and its control groups alone, so [`Sandbox::down`] leaves nothing
-//! behind even when whoever made it was killed half way.
+//! *For:* trying out a cluster without extra machines, and Roost's own tests.
+//! *Invariant:* a sandbox can be found from its directory and its cgroups alone. [`Sandbox::down`] therefore leaves nothing
+//! behind, even if the process that created the sandbox was killed half way.
 //!
-//! What a server has of its own: process numbers, mounts, network, host name, IPC, a control group tree that looks like the
-//! root, `/proc`, `/sys`, `/run`, `/dev/shm`, `/var/lib/roost` (its disk: stays over [`Sandbox::kill`]) and a throw-away copy of
-//! the rest of `/var/lib`. Everything else (`/usr`, `/tmp`, `/etc`, …) it shares with the machine.
+//! Each server has its own PID, mount, network, UTS and IPC namespaces, and a cgroup tree that appears as the root. It also has
+//! its own `/proc`, `/sys`, `/run`, `/dev/shm`, `/var/lib/roost` (its disk, which survives [`Sandbox::kill`]) and a temporary
+//! overlay of the rest of `/var/lib`. Everything else (`/usr`, `/tmp`, `/etc`, …) is shared with the machine.
 //!
 //! The binary named in [`Options`] must call [`init_main`], [`exec_main`] and [`relay_main`] for its subcommands `sandbox-init`,
 //! `sandbox-exec` and `sandbox-relay`, before it starts any thread.
@@ -30,11 +30,12 @@ pub use server::exec::exec_main;
 pub use server::init::init_main;
 pub use state::{Info, ServerInfo, ServerState};
 
-/// The pseudo server that is not in the cluster: the machine's own mounts and processes, with a network of only the underlay.
+/// The name of a pseudo server that acts as an external client. It uses the machine's own mounts and processes, and its only
+/// network is the underlay.
 pub const OUTSIDE: &str = "outside";
-/// Subcommand of the binary that leads to [`init_main`].
+/// The subcommand for which the binary must call [`init_main`].
 pub const INIT_COMMAND: &str = "sandbox-init";
-/// Subcommand of the binary that leads to [`exec_main`].
+/// The subcommand for which the binary must call [`exec_main`].
 pub const EXEC_COMMAND: &str = "sandbox-exec";
-/// Subcommand of the binary that leads to [`relay_main`].
+/// The subcommand for which the binary must call [`relay_main`].
 pub const RELAY_COMMAND: &str = "sandbox-relay";

@@ -1,4 +1,4 @@
-//! A process that is known again: its number and when it started, so that a number used anew is never killed by mistake.
+//! Identifies a process by its pid and start time, so that a reused pid is never killed by mistake.
 
 use crate::error::{Result, SandboxError};
 use nix::sys::signal::Signal;
@@ -9,41 +9,41 @@ use std::{
     time::Duration,
 };
 
-/// One process, for as long as the machine is up.
+/// The identity of one process, which is unique until the machine reboots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
-    /// Its number on the machine.
+    /// The pid in the machine's PID namespace.
     pub pid: i32,
-    /// When it started, in clock ticks since the machine booted (proc(5), `stat` field 22).
+    /// The start time, in clock ticks since the machine booted (proc(5), `stat` field 22).
     pub start: u64,
 }
 
 impl Process {
-    /// The process that has this number now.
+    /// Identifies the process that currently has this pid.
     pub fn from_pid(pid: i32) -> Result<Self> {
         let gone = || SandboxError::Start { what: format!("process {pid}"), why: "it ended at once".to_owned() };
         stat(pid).map(|(_, start)| Self { pid, start }).ok_or_else(gone)
     }
 
-    /// Whether it still runs. One that only waits to be reaped does not.
+    /// Whether the process is still running. A zombie does not count.
     pub fn is_alive(self) -> bool {
         matches!(stat(self.pid), Some((state, start)) if start == self.start && !matches!(state, 'Z' | 'X'))
     }
 
-    /// A handle that can never mean another process; `None` if it has ended.
+    /// Opens a pidfd, which can never refer to another process. Returns `None` if the process has exited.
     pub fn handle(self) -> Option<OwnedFd> {
         let handle = pidfd(self.pid)?;
         self.is_alive().then_some(handle)
     }
 
-    /// Sends a signal, if it still runs.
+    /// Sends a signal if the process is still running.
     pub fn signal(self, signal: Signal) {
         if let Some(handle) = self.handle() {
             send(&handle, signal);
         }
     }
 
-    /// Kills it and waits until it is dead.
+    /// Kills the process and waits up to `limit` until it is dead.
     pub fn kill(self, limit: Duration) -> Result<()> {
         self.signal(Signal::SIGKILL);
         if wait_until(limit, || !self.is_alive()) {
@@ -53,36 +53,36 @@ impl Process {
     }
 }
 
-/// Opens a handle of whatever process has this number.
+/// Opens a pidfd for whichever process has this pid.
 pub fn pidfd(pid: i32) -> Option<OwnedFd> {
-    // SAFETY: pidfd_open(2) takes two numbers and gives a new descriptor or -1.
+    // SAFETY: pidfd_open(2) takes two integers and returns a new descriptor or -1.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
     let fd = i32::try_from(fd).ok().filter(|fd| *fd >= 0)?;
     // SAFETY: the kernel just gave us this descriptor.
     Some(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Sends a signal through a handle; a process that has ended is left alone.
+/// Sends a signal through a pidfd. Does nothing if the process has exited.
 pub fn send(handle: &OwnedFd, signal: Signal) {
     let none = std::ptr::null::<libc::siginfo_t>();
     // SAFETY: pidfd_send_signal(2) with no siginfo, which it allows.
     unsafe { libc::syscall(libc::SYS_pidfd_send_signal, handle.as_raw_fd(), signal as i32, none, 0) };
 }
 
-/// State letter and start time of a process (proc(5), `stat`).
+/// Reads the state letter and start time of a process (proc(5), `stat`).
 fn stat(pid: i32) -> Option<(char, u64)> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(text: &str) -> Option<(char, u64)> {
-    // The second field is the name in brackets, which may hold blanks and brackets itself.
+    // The second field is the name in parentheses, which may itself contain spaces and parentheses.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
     let state = fields.next()?.chars().next()?;
     Some((state, fields.nth(18)?.parse().ok()?))
 }
 
-/// Looks until `done` says so, at most for `limit`; whether it did.
+/// Polls `done` until it returns true, for at most `limit`. Returns false on timeout.
 pub fn wait_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
     let deadline = base::env::instant() + limit;
     let mut pauses = base::backoff::Backoff::new(Duration::from_micros(500), Duration::from_millis(20));

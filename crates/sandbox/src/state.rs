@@ -1,4 +1,4 @@
-//! What a sandbox remembers of itself between commands: one file, replaced whole.
+//! The state that a sandbox persists between commands, in one file that is replaced atomically.
 
 use crate::{
     error::{Result, SandboxError},
@@ -14,49 +14,49 @@ const VERSION: u32 = 1;
 /// The content of the state file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct State {
-    /// Format.
+    /// The version of the file format.
     version: u32,
-    /// Boot identifier of the machine (random(4)): after a reboot no process below is meant any more.
+    /// The machine's boot id (random(4)). After a reboot, the recorded processes are no longer valid.
     boot: String,
     /// The process that holds the underlay's network namespace.
     pub switch: Option<Process>,
-    /// Servers in order.
+    /// The servers, ordered by index.
     pub servers: Vec<Server>,
 }
 
-/// One server.
+/// The recorded state of one server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Server {
-    /// `s1`, `s2`, …
+    /// The server's name: `s1`, `s2` and so on.
     pub name: String,
-    /// From 1.
+    /// The server's number, starting at 1.
     pub index: u16,
-    /// Its first process; none when it is off.
+    /// The server's init process, or `None` while it is powered off.
     pub init: Option<Process>,
-    /// Its cable.
+    /// The fault on the server's link, if any.
     pub link: Link,
 }
 
-/// How a server's cable is.
+/// The condition of a server's link to the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Link {
-    /// As good as it gets.
+    /// The link has no fault.
     Whole,
-    /// Cut.
+    /// The link is disconnected.
     Cut,
-    /// Slow and lossy.
+    /// The link delays and loses frames.
     Slow {
-        /// Added round trip, in microseconds.
+        /// The delay that is added to a round trip, in microseconds.
         delay: u64,
-        /// Lost frames per million, each way.
+        /// The frames lost per million, in each direction.
         loss: u32,
-        /// Our own relay; none where the kernel does it.
+        /// The relay process, or `None` if the kernel's netem is used.
         relay: Option<Process>,
     },
 }
 
 impl State {
-    /// A sandbox of so many servers, none of them on.
+    /// Returns the state of a new sandbox whose servers are all powered off.
     pub fn new(servers: u16) -> Self {
         let server = |index| Server { name: format!("s{index}"), index, init: None, link: Link::Whole };
         Self { version: VERSION, boot: boot_id(), switch: None, servers: (1..=servers).map(server).collect() }
@@ -90,27 +90,27 @@ impl State {
         fs::rename(&fresh, layout.state()).map_err(SandboxError::io(format!("replace {}", layout.state().display())))
     }
 
-    /// The server of this name.
+    /// Returns the server with this name.
     pub fn server(&self, layout: &Layout, name: &str) -> Result<&Server> {
         let known = || self.servers.iter().map(|s| s.name.as_str()).collect::<Vec<_>>().join(", ");
         let missing = || SandboxError::NoServer { sandbox: layout.name.clone(), server: name.to_owned(), known: known() };
         self.servers.iter().find(|server| server.name == name).ok_or_else(missing)
     }
 
-    /// Changes the server of this index.
+    /// Applies `change` to the server with this index.
     pub fn change(&mut self, index: u16, change: impl FnOnce(&mut Server)) {
         if let Some(server) = self.servers.iter_mut().find(|server| server.index == index) {
             change(server);
         }
     }
 
-    /// The living holder of the underlay.
+    /// Returns the process that holds the switch's namespace. Fails if it has died.
     pub fn switch(&self, layout: &Layout) -> Result<Process> {
         let gone = || SandboxError::Broken { name: layout.name.clone(), why: "its switch has died".to_owned() };
         self.switch.filter(|switch| switch.is_alive()).ok_or_else(gone)
     }
 
-    /// Every process written down here.
+    /// Iterates over all recorded processes: init processes, relays and the switch.
     pub fn processes(&self) -> impl Iterator<Item = Process> {
         let relays = self.servers.iter().filter_map(|server| match server.link {
             Link::Slow { relay, .. } => relay,
@@ -121,7 +121,7 @@ impl State {
 }
 
 impl Server {
-    /// Its first process, if it is up.
+    /// Returns the server's init process. Fails if the server is powered off.
     pub fn running(&self) -> Result<Process> {
         self.init.filter(|init| init.is_alive()).ok_or_else(|| SandboxError::Off(self.name.clone()))
     }
@@ -142,41 +142,41 @@ fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-/// One sandbox, for a list.
+/// A summary of one sandbox for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Info {
-    /// Its name.
+    /// The sandbox's name.
     pub name: String,
-    /// Why it can only be taken down, if so.
+    /// The reason why the sandbox is broken, if it is. A broken sandbox can only be taken down.
     pub broken: Option<String>,
-    /// Its servers.
+    /// The sandbox's servers.
     pub servers: Vec<ServerInfo>,
 }
 
-/// One server, for a list.
+/// A summary of one server for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServerInfo {
-    /// Its name.
+    /// The server's name.
     pub name: String,
-    /// How it is.
+    /// The server's power and link state.
     pub state: ServerState,
-    /// Its first process, as the machine numbers it; none when it is off.
+    /// The pid of the server's init process on the machine, or `None` while it is powered off.
     pub init: Option<i32>,
-    /// Its address on the underlay.
+    /// The server's address on the underlay.
     pub address: Ipv4Addr,
 }
 
-/// How a server is.
+/// The power and link state of a sandbox server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ServerState {
-    /// On, with a whole cable.
+    /// The server is running, and its link has no fault.
     Up,
-    /// On, with its cable cut.
+    /// The server is running, but its link is disconnected.
     Cut,
-    /// On, with a slow or lossy cable.
+    /// The server is running, but its link is slow or lossy.
     Slow,
-    /// Off.
+    /// The server is powered off.
     Down,
 }
 
@@ -191,7 +191,7 @@ impl fmt::Display for ServerState {
     }
 }
 
-/// Every sandbox in this directory, by name.
+/// Lists the sandboxes in `base`, sorted by name.
 pub fn list(base: &Path) -> Result<Vec<Info>> {
     let entries = match fs::read_dir(base) {
         Ok(entries) => entries,

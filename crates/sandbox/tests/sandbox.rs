@@ -1,4 +1,5 @@
-//! Real sandboxes: made, used, hurt, and gone without a trace. They need root and namespaces.
+//! Tests that create real sandboxes, use them, inject faults and check that nothing is left afterwards. They need root and
+//! namespaces.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside of test functions")]
 
@@ -34,7 +35,7 @@ fn servers_reach_each_other_and_nothing_is_left_after_down() {
     assert!(pings(&sandbox, "s1", "10.200.0.2") && pings(&sandbox, "s3", "10.200.0.1"));
     assert!(pings(&sandbox, OUTSIDE, "10.200.0.3") && pings(&sandbox, "s2", "10.200.0.254"));
     let spaces: Vec<String> = (0..3).flat_map(|i| namespaces(init_of(&bed, i))).collect();
-    // The inventory sees what there is, so that it may be believed when it sees nothing.
+    // Check that `leftovers` finds a running sandbox, so that its empty result later is meaningful.
     for what in ["directory", "control group", "process"] {
         assert!(bed.leftovers().iter().any(|line| line.starts_with(what)), "{what}: {:?}", bed.leftovers());
     }
@@ -161,7 +162,8 @@ fn a_slow_cable_adds_the_delay_to_a_round_trip_and_loses_frames() {
     let slow = slow.unwrap();
     assert!(lost == 0.0 && (100.0..160.0).contains(&slow) && quick < 50.0, "{quick} ms, then {slow} ms, {lost} % lost");
     sandbox.slow_link("s2", Duration::from_millis(20), 20.0).unwrap();
-    // 20 % each way: 36 % of round trips. Of 200, between 36 and 108 is 5 standard deviations away on either side.
+    // A loss of 20 % in each direction loses 36 % of round trips. Out of 200, the bounds of 36 and 108 are each 5 standard
+    // deviations from that.
     let (lost, _) = round_trip(&sandbox, 200, "0.005");
     assert!((18.0..54.0).contains(&lost), "{lost} % lost");
     sandbox.heal_link("s2").unwrap();
@@ -173,7 +175,7 @@ fn a_slow_cable_adds_the_delay_to_a_round_trip_and_loses_frames() {
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
-/// Percent of pings lost, and milliseconds of an average one.
+/// Pings s2 from s1. Returns the percentage of lost pings and the average round trip in milliseconds.
 fn round_trip(sandbox: &Sandbox, count: u32, interval: &str) -> (f32, Option<f32>) {
     let output = run(sandbox, "s1", &["ping", "-n", "-q", "-W1", "-i", interval, "-c", &count.to_string(), "10.200.0.2"]);
     let said = String::from_utf8(output.stdout).unwrap();
@@ -198,7 +200,7 @@ fn streams_pass_a_slow_cable_whole_bare_and_through_a_tunnel() {
     stream(&sandbox, "10.60.0.2");
 }
 
-/// Three megabytes from s1 to s2, compared by digest, both directions of the cable under load.
+/// Sends three megabytes over TCP from s1 to s2 and compares their digests. This loads both directions of the link.
 fn stream(sandbox: &Sandbox, address: &str) {
     let serve = "import socket,hashlib\ns=socket.create_server(('',9000))\nc,_=s.accept()\nh=hashlib.sha256()\n\
                  while True:\n b=c.recv(65536)\n if not b: break\n h.update(b)\nprint(h.hexdigest())";
@@ -362,7 +364,7 @@ fn killing_the_command_kills_its_program_but_not_detached_children() {
 fn a_shell_at_a_terminal_has_job_control() {
     let bed = TestBed::new();
     let sandbox = bed.up(1);
-    // script(1) gives it a terminal; what is typed comes from a pipe.
+    // script(1) gives the shell a terminal, and reads the keystrokes from a pipe.
     let enter = sandbox.command("s1", &argv(&["bash", "--norc", "-i"])).unwrap();
     let mut words = vec![enter.get_program().to_owned()];
     words.extend(enter.get_args().map(ToOwned::to_owned));

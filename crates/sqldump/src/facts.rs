@@ -1,9 +1,9 @@
-//! What an instance supports, as its own catalogs report it.
+//! Queries a database instance's system catalogs for its collations, settings, accounts and locale.
 
 use api::resource::db::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names by kind, such as the instance's collations, settings and accounts.
+/// The collations, settings, accounts and other properties of a database instance, as sets of names by kind.
 #[derive(Default)]
 pub struct InstanceFacts(BTreeMap<String, BTreeSet<String>>);
 
@@ -14,7 +14,8 @@ const MYSQL_QUERY: &str = "
     SELECT CONCAT('locale CHARACTER SET ', default_character_set_name, ' COLLATE ', default_collation_name)
         FROM information_schema.schemata WHERE schema_name = BINARY '{database}';";
 
-/// The columns for the ICU locale have different names in different versions, so the row is read as JSON.
+/// The query for PostgreSQL. The columns for the ICU locale have different names in different versions, so the row is read as
+/// JSON.
 const POSTGRESQL_QUERY: &str = "
     SELECT 'collation ' || collname FROM pg_collation;
     SELECT 'setting ' || lower(name) FROM pg_settings;
@@ -28,7 +29,7 @@ const POSTGRESQL_QUERY: &str = "
         FROM pg_database d, to_jsonb(d) j WHERE datname = '{database}';";
 
 impl InstanceFacts {
-    /// The SQL that prints the facts, one on each line. The database's name must have been validated.
+    /// Returns the SQL that prints the facts, one per line. `database` is not escaped, so it must have been validated.
     pub fn query(engine: Engine, database: &str) -> String {
         (if engine == Engine::Mysql { MYSQL_QUERY } else { POSTGRESQL_QUERY }).replace("{database}", database)
     }
@@ -47,7 +48,7 @@ impl InstanceFacts {
         self.single("locale")
     }
 
-    /// PostgreSQL's major version.
+    /// Returns PostgreSQL's major version, or 0 if it is unknown.
     pub(crate) fn major_version(&self) -> u32 {
         self.single("version").and_then(|number| number.parse::<u32>().ok()).unwrap_or(0) / 10_000
     }

@@ -27,17 +27,16 @@ use std::io::{self, Read, Write};
 
 /// The database that a dump is converted for.
 pub struct Target {
-    /// The engine of its instance.
+    /// The engine of the managed instance that holds the database.
     pub engine: Engine,
-    /// Its name.
+    /// The name of the database.
     pub database: String,
-    /// The users that have rights in it.
+    /// The users that have privileges in the database.
     pub users: Vec<String>,
-    /// What its instance supports.
+    /// The collations, settings and accounts of the instance.
     pub facts: InstanceFacts,
     /// A random word of letters and digits that marks the end of the script.
     pub nonce: String,
-    /// The user's choices.
     pub options: Options,
 }
 
@@ -54,7 +53,7 @@ pub struct Options {
     pub keep_locale: bool,
 }
 
-/// Reads a dump and writes its script. Returns notes for the user about what was left out or replaced.
+/// Reads a dump and writes the script that loads it. Returns notes for the user about anything that was omitted or replaced.
 pub fn convert(input: impl Read, output: &mut dyn Write, target: &Target) -> Result<Vec<String>> {
     let script = script::Script::new(output, target);
     match (target.engine, source::open(input)?) {

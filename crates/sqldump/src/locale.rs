@@ -12,7 +12,8 @@ pub struct Locale<'a> {
 }
 
 impl Locale<'_> {
-    /// The statement that creates the database, or none if it exists with this locale. `database` must have been validated.
+    /// Returns the statement that creates the database, or `None` if it already exists with this locale. `database` must have
+    /// been validated.
     pub fn create_database(&self, engine: Engine, database: &str, facts: &InstanceFacts) -> Result<Option<String>> {
         let is_plain = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.@".contains(&b));
         if let Some(wrong) = self.name.into_iter().chain(self.encoding).find(|text| !is_plain(text)) {
@@ -41,7 +42,8 @@ impl Locale<'_> {
         Ok(format!("CHARACTER SET {} COLLATE {name}", encoding.as_deref().unwrap_or(implied)))
     }
 
-    /// Images seldom have the C library's locales for languages, so ICU provides them.
+    /// Returns the `CREATE DATABASE` options for PostgreSQL. Falls back to ICU, because images seldom have the C library's
+    /// language locales.
     fn postgresql_options(&self, facts: &InstanceFacts) -> Result<String> {
         let encoding = self.encoding.unwrap_or("UTF8").to_ascii_uppercase().replace('-', "");
         let neutral = if encoding == "UTF8" { "C.UTF-8" } else { "C" };

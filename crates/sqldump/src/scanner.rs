@@ -10,18 +10,18 @@ use std::io::Read;
 
 /// Maximum size of a statement, in bytes. Neither engine accepts a larger one.
 const MAX_STATEMENT_BYTES: usize = 1 << 30;
-/// Maximum number of tokens of a statement other than `INSERT`. It bounds the memory for them.
+/// The maximum number of tokens in a statement other than `INSERT`, which bounds memory use.
 const MAX_TOKENS: usize = 4_000_000;
-/// Tokens that are listed of an `INSERT`: enough to reach the name of its table.
+/// The number of tokens that are recorded for an `INSERT`: enough to include the name of its table.
 const INSERT_TOKENS: usize = 12;
-/// Bytes that are read at once.
+/// The number of bytes that are read from the input at a time.
 const CHUNK_BYTES: u64 = 64 << 10;
 
-/// What stands between two statements, or a statement.
+/// One top-level element of a dump: a comment, a client command or a statement.
 pub enum Item {
     /// A line comment.
     Comment(String),
-    /// A line that starts with a backslash, for the client.
+    /// A client command: a line that starts with a backslash.
     Command(String),
     Statement(Statement),
 }
@@ -31,7 +31,7 @@ pub enum Item {
 pub struct Syntax {
     /// Whether a backslash escapes the next byte in an ordinary string.
     pub backslash_escapes: bool,
-    /// Whether a byte starts a character whose second byte can look like a backslash.
+    /// For multi-byte encodings, tests whether a byte starts a character whose second byte can look like a backslash.
     pub is_lead_byte: Option<fn(u8) -> bool>,
 }
 
@@ -47,23 +47,23 @@ impl Syntax {
 
 pub struct Scanner<'a> {
     pub syntax: Syntax,
-    /// The line of the next byte that has not been returned.
+    /// The line number of the next byte that has not been returned yet.
     pub line: u64,
     input: &'a mut dyn Read,
     is_mysql: bool,
     delimiter: Vec<u8>,
     buffer: Vec<u8>,
-    /// Where the current item starts in the buffer. All other positions are relative to it.
+    /// The offset of the current item in the buffer. All other positions are relative to this offset.
     start: usize,
 }
 
-/// The constructs that are open at some place in a statement.
+/// The constructs that are open at the current position in a statement.
 #[derive(Default)]
 struct Nesting {
     parentheses: usize,
-    /// PostgreSQL's `BEGIN ATOMIC`, and each `CASE` inside it.
+    /// The depth of PostgreSQL's `BEGIN ATOMIC` block and the `CASE` expressions inside it.
     blocks: usize,
-    /// MySQL's `/*! … */`, whose content is SQL.
+    /// Whether the position is inside MySQL's `/*! … */`, whose content is executed as SQL.
     is_in_executable_comment: bool,
 }
 
@@ -168,7 +168,7 @@ impl<'a> Scanner<'a> {
         Ok(statement)
     }
 
-    /// The length of the delimiter at this place, if it ends the statement.
+    /// Returns the length of the delimiter at offset `at`, if it ends the statement.
     fn terminator(&mut self, at: usize, byte: u8, statement: &Statement, nesting: &Nesting) -> Result<Option<usize>> {
         if !self.is_mysql {
             return Ok((byte == b';' && nesting.parentheses == 0 && nesting.blocks == 0).then_some(1));
@@ -176,7 +176,8 @@ impl<'a> Scanner<'a> {
         if self.is_delimiter(at, byte)? {
             return Ok(Some(self.delimiter.len()));
         }
-        // The client ends USE at the end of its line. The server splits simple statements at semicolons under any delimiter.
+        // The MySQL client ends `USE` at the end of its line. The server splits simple statements at semicolons, whatever the
+        // delimiter is.
         let starts = |word: &str| statement.tokens.first().is_some_and(|first| self.is_keyword(first, word));
         let ends = match byte {
             b'\n' => statement.len() > 1 && starts("USE"),
@@ -222,7 +223,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The end of a block comment at this place that the server ignores.
+    /// If a block comment that the server ignores starts at offset `at`, returns the offset after it.
     fn block_comment(&mut self, at: usize) -> Result<Option<usize>> {
         if !self.has_text(at, b"/*")? || self.executable_comment(at)?.is_some() {
             return Ok(None);
@@ -239,7 +240,8 @@ impl<'a> Scanner<'a> {
         Ok(Some(at))
     }
 
-    /// The end of the opening of a comment that MariaDB executes. It ignores those for MySQL 5.7 and later.
+    /// If a comment that MariaDB executes starts at offset `at`, returns the offset after its opening marker. MariaDB ignores
+    /// such comments if they are for MySQL 5.7 or later.
     fn executable_comment(&mut self, at: usize) -> Result<Option<usize>> {
         let is_for_mariadb = self.has_text(at, b"/*M!")?;
         if !self.is_mysql || !is_for_mariadb && !self.has_text(at, b"/*!")? {
@@ -299,7 +301,7 @@ impl<'a> Scanner<'a> {
         Ok(1 + usize::from(is_pair && self.byte(at + 1)?.is_some_and(|next| next >= 0x40)))
     }
 
-    /// The end of the quoted text that starts at this place.
+    /// Returns the offset after the quoted text that starts at `start`.
     fn scan_quoted(&mut self, start: usize, escapes: bool) -> Result<usize> {
         let (quote, mut at) = (self.buffer[self.start + start], start + 1);
         while let Some(byte) = self.byte(at)? {
@@ -342,7 +344,7 @@ impl<'a> Scanner<'a> {
         self.buffer[self.start + token.range.start..self.start + token.range.end].eq_ignore_ascii_case(word.as_bytes())
     }
 
-    /// Whether this text, in any case, stands at this place.
+    /// Whether the input at offset `at` starts with `text`, ignoring case.
     fn has_text(&mut self, at: usize, text: &[u8]) -> Result<bool> {
         for (offset, expected) in text.iter().enumerate() {
             if !self.byte(at + offset)?.is_some_and(|byte| byte.eq_ignore_ascii_case(expected)) {
@@ -352,7 +354,7 @@ impl<'a> Scanner<'a> {
         Ok(true)
     }
 
-    /// The place of the next LF, or of the end of the input.
+    /// Returns the offset of the next LF, or of the end of the input.
     fn line_end(&mut self, mut at: usize) -> Result<usize> {
         while self.byte(at)?.is_some_and(|byte| byte != b'\n') {
             let rest = &self.buffer[self.start + at..];

@@ -1,4 +1,4 @@
-//! The script that is being written, and what both engines track while they write it.
+//! Writes the output script, and holds the conversion state that MariaDB and PostgreSQL have in common.
 
 use crate::{
     Target,
@@ -20,15 +20,16 @@ pub struct Script<'a> {
     pub selection: Selection,
     /// Whether the chosen database has a `CREATE` statement.
     pub creates_objects: bool,
-    /// Whether a dump tool's closing lines were seen. Only then is a dump without objects believed to be one of an empty database.
+    /// Whether a dump tool's closing lines were seen. Only then is a dump without objects accepted as the dump of an empty
+    /// database.
     pub has_footer: bool,
-    /// The closing lines that the dump has announced and not yet delivered.
+    /// Descriptions of the closing lines that must still follow for the dump to be complete.
     pub pending_endings: BTreeSet<&'static str>,
     output: &'a mut dyn Write,
     written: u64,
-    /// The offset at which the chosen database starts. The instance ignores what comes before.
+    /// The byte offset in the script at which the chosen database starts. The instance ignores everything before it.
     start: u64,
-    /// The line that is being written, counted from `start`.
+    /// The number of the line that is being written, counted from the offset `start`.
     line: u64,
     settings: Vec<Vec<u8>>,
     notes: BTreeMap<&'static str, BTreeSet<String>>,
@@ -57,7 +58,7 @@ impl<'a> Script<'a> {
         self.output.write_all(bytes).map_err(|error| Error::failed(format!("cannot send the dump: {error}")))
     }
 
-    /// Writes empty lines up to this line, so that the engine's errors name the lines of the user's file.
+    /// Writes empty lines up to `line`, so that the line numbers in the engine's errors match the user's file.
     pub fn move_to(&mut self, line: u64) -> Result<()> {
         (self.line..line).try_for_each(|_| self.write(b"\n"))
     }
@@ -68,7 +69,7 @@ impl<'a> Script<'a> {
         self.write(b";\n")
     }
 
-    /// Writes a statement that changes only the session. It is repeated when a database is chosen later.
+    /// Writes a statement that only changes the session. It is also saved, and repeated if a database is chosen later.
     pub fn write_setting(&mut self, statement: Statement) -> Result<()> {
         let (line, mut text) = (statement.line, statement.render());
         text.extend_from_slice(b";\n");
@@ -83,7 +84,8 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    /// Decides about a statement of the current database, and starts the script again if that database is chosen now.
+    /// Decides whether to include a statement of the current database. If this chooses that database, the script restarts with
+    /// `preamble` and the saved settings.
     pub fn admit(&mut self, preamble: impl FnOnce() -> String) -> Result<Admission> {
         let admission = self.selection.admit();
         if admission == Admission::Restart {
@@ -99,14 +101,15 @@ impl<'a> Script<'a> {
         self.notes.entry(heading).or_default().insert(name.into());
     }
 
-    /// Notes that a statement about the whole instance was left out. Only its keywords are shown: it may contain a password.
+    /// Adds a note that a statement about the whole instance was omitted. The note shows only its keywords, because it may
+    /// contain a password.
     pub fn note_omitted(&mut self, statement: &Statement) {
         let words = if statement.starts("GRANT|REVOKE") { 1 } else { 2 };
         let keywords: Vec<String> = (0..words).map(|index| statement.value(index).to_ascii_uppercase()).collect();
         self.note("statements about the whole instance were left out", keywords.join(" "));
     }
 
-    /// Fails for a statement that the end of the file has cut.
+    /// Returns an error if the file ended in the middle of `statement`, unless incomplete dumps are allowed.
     pub fn check_terminated(&self, statement: &Statement) -> Result<()> {
         if statement.is_terminated || self.target.options.allow_incomplete || statement.len() == 1 && statement.starts("COMMIT") {
             return Ok(());
@@ -114,7 +117,8 @@ impl<'a> Script<'a> {
         Err(incomplete_error(&format!("the statement on line {} has no semicolon", statement.line)))
     }
 
-    /// Checks that the dump is whole, and writes the last line: the nonce, the start offset, the trust, and these texts in Base64.
+    /// Checks that the dump is complete, and writes the last line: the nonce, the start offset, the trust level, and
+    /// `attachments` in Base64. Returns the notes for the user.
     pub fn finish(mut self, attachments: &[String]) -> Result<Vec<String>> {
         if let Some(missing) = self.pending_endings.first().filter(|_| !self.target.options.allow_incomplete) {
             return Err(incomplete_error(&format!("it lacks {missing}")));

@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 /// Maximum number of names in a message.
 const MAX_LISTED_NAMES: usize = 12;
 
-/// What to do with a statement that changes the current database.
+/// Whether a statement of the current database is included in the script.
 #[derive(PartialEq, Eq)]
 pub enum Admission {
     Skip,
     Keep,
-    /// Keep it, and discard everything that was kept before.
+    /// Include the statement, and discard everything that was included before: its database is now the chosen one.
     Restart,
 }
 
@@ -69,7 +69,7 @@ impl Selection {
         }
     }
 
-    /// Notes a `CREATE DATABASE`. A dump that never switches databases means the one that it creates first.
+    /// Records a `CREATE DATABASE`. If a dump never switches databases, its statements belong to the first one that it creates.
     pub fn record_create(&mut self, name: &str) {
         if !self.has_switched && self.with_content.is_empty() {
             self.name_current(name);
@@ -97,7 +97,7 @@ impl Selection {
         self.chosen.is_some()
     }
 
-    /// Fails if the choice is not clear. Returns the databases that were left out.
+    /// Checks that the choice of database is unambiguous, and returns the names of the databases that were omitted.
     pub fn finish(&self) -> Result<Vec<String>> {
         let label = |name: &String| if name.is_empty() { "(unnamed)".to_owned() } else { name.clone() };
         let (all, wanted) = (join_names(self.with_content.iter().map(label)), &self.wanted);

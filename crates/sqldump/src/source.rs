@@ -1,10 +1,10 @@
-//! Recognises a dump's form by its content, and undoes compression, UTF-16 and other systems' line ends.
+//! Detects a dump's format from its content, decompresses it, and converts UTF-16 and CR or CRLF line endings.
 
 use crate::read_error;
 use api::{Error, Result};
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-/// Bytes that are read at once, and that are examined to recognise a form.
+/// The number of bytes that are read at a time, and that are examined to detect the format.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum layers of compression. Web servers sometimes compress a compressed export again.
 const MAX_COMPRESSION_LAYERS: usize = 3;
@@ -27,7 +27,7 @@ pub enum Source<'a> {
 /// SQL with LF line ends.
 pub struct Text<'a> {
     pub stream: Stream<'a>,
-    /// The file was UTF-16, so the text is UTF-8 whatever encoding the dump declares.
+    /// Whether the file was UTF-16. The text is then UTF-8, whatever encoding the dump declares.
     pub is_transcoded: bool,
 }
 
@@ -71,14 +71,15 @@ fn zstd_decoder<'a>(stream: Stream<'a>) -> io::Result<impl Read + 'a> {
     Ok(decoder)
 }
 
-/// Returns the first bytes of the input, and the whole input.
+/// Returns the first bytes of the input, and a stream that still yields the whole input.
 fn peek<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, Stream<'a>)> {
     let mut head = Vec::new();
     input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut head).map_err(read_error)?;
     Ok((head.clone(), Box::new(BufReader::with_capacity(CHUNK_BYTES, Cursor::new(head).chain(input)))))
 }
 
-/// Line ends are converted only if every line at the start of the file has them. In any other file, a CR is part of a value.
+/// Opens a plain SQL dump. CR or CRLF line endings are converted only if every line at the start of the file has them; in any
+/// other file, a CR is part of a value.
 fn open_text<'a>(input: impl Read + 'a, is_transcoded: bool) -> Result<Source<'a>> {
     let (head, mut stream) = peek(input)?;
     if head.strip_prefix(BOM).unwrap_or(&head).starts_with(ARCHIVE_MAGIC) {
@@ -121,7 +122,8 @@ fn utf16(unit: fn([u8; 2]) -> u16) -> impl Fn(&[u8], bool, &mut Vec<u8>) -> io::
     }
 }
 
-/// Converts a stream in chunks. The function gets the pending input and whether more follows, and returns how much of it was used.
+/// Converts a stream in chunks. `convert` receives the pending input and whether it is the last, and returns the number of bytes
+/// that it consumed.
 struct Filter<'a, F> {
     input: Stream<'a>,
     convert: F,

@@ -23,9 +23,9 @@ pub struct Token {
 #[derive(Default)]
 pub struct Statement {
     pub text: Vec<u8>,
-    /// Comments are not tokens. Of an `INSERT`, only the first tokens are listed, so its rows cannot be edited.
+    /// The tokens, without comments. Only the first tokens of an `INSERT` are recorded, so its rows cannot be edited.
     pub tokens: Vec<Token>,
-    /// The line of the dump on which it starts.
+    /// The line of the dump on which the statement starts.
     pub line: u64,
     /// False if the input ended before the delimiter.
     pub is_terminated: bool,
@@ -55,7 +55,7 @@ impl Statement {
         self.matches_at(0, pattern)
     }
 
-    /// Whether the token `distance` places before `index` matches.
+    /// Whether `pattern` matches at the token that is `distance` tokens before `index`.
     pub fn matches_before(&self, index: usize, distance: usize, pattern: &str) -> bool {
         index.checked_sub(distance).is_some_and(|index| self.matches_at(index, pattern))
     }
@@ -68,12 +68,12 @@ impl Statement {
         self.find(pattern).is_some()
     }
 
-    /// The index after an optional pattern.
+    /// Returns the index after `pattern` if it matches at `index`, and `index` otherwise.
     pub fn skip(&self, index: usize, pattern: &str) -> usize {
         if self.matches_at(index, pattern) { index + pattern.split(' ').count() } else { index }
     }
 
-    /// A token's text without its quotes.
+    /// Returns a token's text without its quotes.
     pub fn value(&self, index: usize) -> String {
         let text = String::from_utf8_lossy(self.raw(index));
         match text.chars().next() {
@@ -84,7 +84,7 @@ impl Statement {
         }
     }
 
-    /// A token as a name of PostgreSQL, which folds unquoted names to lower case.
+    /// Returns a token as a PostgreSQL identifier: unquoted names are folded to lower case.
     pub fn folded_name(&self, index: usize) -> String {
         if self.kind(index) == Some(Kind::Word) { self.value(index).to_ascii_lowercase() } else { self.value(index) }
     }
@@ -104,14 +104,14 @@ impl Statement {
         items
     }
 
-    /// Replaces tokens. Comments and white space between them stay.
+    /// Replaces a range of tokens with `text`. Comments and whitespace between them are preserved.
     pub fn replace(&mut self, range: Range<usize>, text: &str) {
         for index in range.start..range.end.min(self.len()) {
             self.edits.insert(index, if index == range.start { text.to_owned() } else { String::new() });
         }
     }
 
-    /// The text with all replacements.
+    /// Returns the statement's text with all replacements applied.
     pub fn render(self) -> Vec<u8> {
         if self.edits.is_empty() {
             return self.text;

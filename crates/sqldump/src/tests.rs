@@ -1,4 +1,4 @@
-//! Conversions of small dumps. The lab tests load real ones into real engines.
+//! Tests that convert small dumps. The lab tests load real dumps into real engines.
 
 use super::*;
 use proptest::prelude::*;
@@ -14,7 +14,7 @@ fn target(engine: Engine, options: Options) -> Target {
     Target { engine, database: "app".into(), users: vec!["ann".into()], facts, nonce: "nonce".into(), options }
 }
 
-/// What the instance runs: the script from its start offset, and the attachments.
+/// The result of a conversion as the instance uses it: the script from its start offset, the attachments and the notes.
 struct Converted {
     script: Vec<u8>,
     attachments: Vec<String>,
@@ -22,7 +22,7 @@ struct Converted {
 }
 
 impl Converted {
-    /// The script with single spaces.
+    /// Returns the script with each run of whitespace collapsed to one space.
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.script).split_whitespace().collect::<Vec<_>>().join(" ")
     }
@@ -75,7 +75,7 @@ fn compressed(plain: &[u8]) -> [Vec<u8>; 3] {
 
 #[test]
 fn every_way_to_save_a_dump_gives_the_same_script() {
-    // It is longer than a chunk, so that characters and line ends are split between reads.
+    // The dump is longer than one chunk, so that characters and line endings are split between reads.
     let dump = SMALL.repeat(3_000);
     let windows = format!("\u{feff}{}", dump.replace('\n', "\r\n"));
     let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
@@ -235,7 +235,7 @@ fn a_new_database_gets_the_locale_that_the_instance_has() {
     assert!(existing("C").unwrap().is_none() && existing("de-DE").is_err());
 }
 
-/// Text that looks like the statements and commands that are rewritten.
+/// Generates text that resembles the statements and commands that the conversion rewrites.
 fn misleading_text() -> impl Strategy<Value = String> {
     const PARTS: &[&str] = &[
         "\n",

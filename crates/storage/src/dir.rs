@@ -1,4 +1,4 @@
-//! The driver `dir`: trees are directories on any file system.
+//! The `dir` volume driver, which stores data, snapshots and copies as plain directories on any file system.
 
 use api::volume::Driver;
 use driver::volume::{Copier, VolumeLocation, Volumes};
@@ -21,7 +21,8 @@ impl Volumes for Dir {
         Ok(())
     }
 
-    /// The name goes last, so an interrupted deletion is still listed and can be repeated.
+    /// Deletes a volume. Its named path is removed last, so that a volume whose deletion was interrupted is still listed and can
+    /// be deleted again.
     fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
         self.remove_tree(&site.store_dir())?;
         self.remove_tree(&site.path())
@@ -34,7 +35,7 @@ impl Volumes for Dir {
     fn remove_tree(&self, tree: &Path) -> io::Result<()> {
         match fs::remove_dir_all(tree) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            // Even root cannot remove what is immutable or append-only.
+            // Even root cannot remove immutable or append-only files, so clear those attributes and retry.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 Command::new("chattr").args(["-R", "-f", "-i", "-a"]).arg(tree).output().map_err(|_| error)?;
                 fs::remove_dir_all(tree)

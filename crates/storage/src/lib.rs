@@ -1,6 +1,6 @@
-//! Storage drivers: where the data of volumes is kept.
+//! The storage drivers, which hold the data of volumes.
 //!
-//! *Invariant:* a driver never puts an empty directory in the place of data that it cannot reach.
+//! *Invariant:* a driver never substitutes an empty directory for data that it cannot reach.
 
 mod btrfs;
 mod dir;
@@ -9,7 +9,7 @@ pub mod shared;
 use driver::volume::Volumes;
 use std::sync::Arc;
 
-/// The drivers for a server's own disks.
+/// Returns the drivers for volumes on a server's own disks.
 pub fn local() -> Vec<Arc<dyn Volumes>> {
     vec![Arc::new(dir::Dir), Arc::new(btrfs::Btrfs)]
 }

@@ -1,4 +1,4 @@
-//! Recent changes, kept in memory for watchers: bounded, so that a watcher who is too far behind has to start over.
+//! An in-memory log of recent changes for watchers. It is bounded, so a watcher that falls too far behind has to start over.
 
 use crate::{Entry, Revision};
 use base::sync::IgnorePoison as _;
@@ -9,14 +9,14 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Most changes kept: some seconds of the busiest cluster.
+/// The maximum number of retained changes, which covers a few seconds of the busiest cluster.
 pub(crate) const MAX_CHANGES: usize = 4_096;
-/// Most bytes kept: 8 MiB.
+/// The maximum total size of the retained changes, in bytes (8 MiB).
 pub(crate) const MAX_BYTES: usize = 8 << 20;
-/// Longest time that a change is kept, so that a store stays small however long it is used: no watcher is further behind.
+/// How long a change is retained, so that a long-running store stays small. No active watcher lags further behind.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-/// What one commit changed, both ordered by key.
+/// The keys that one commit wrote and deleted, each list ordered by key.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) revision: Revision,
@@ -32,43 +32,43 @@ impl Change {
     }
 }
 
-/// What follows a revision.
+/// The result of looking up the change that follows a revision.
 pub(crate) enum NextChange {
-    /// This change is the next.
+    /// The change with the next revision.
     Change(Arc<Change>),
-    /// Nothing yet.
+    /// There is no newer change yet.
     Pending,
-    /// The next change is forgotten.
+    /// The next change has already been dropped from the log.
     Expired,
-    /// Nothing, and there will be nothing more.
+    /// There is no newer change, and the log is closed.
     Closed,
 }
 
 struct Ring {
-    /// With the time at which each came.
+    /// The retained changes, oldest first, each with the time at which it was added.
     changes: VecDeque<(Instant, Arc<Change>)>,
-    /// Revision of the newest change that is forgotten: everything after it is in `changes`, without gaps.
+    /// The revision of the newest dropped change. Every later change is in `changes`, without gaps.
     last_dropped: Revision,
     bytes: usize,
     closed: bool,
 }
 
 impl Ring {
-    /// Whether the oldest change has to go.
+    /// Whether the oldest change must be dropped because of its age or the log's size.
     fn is_over_limit(&self, now: Instant) -> bool {
         let old = self.changes.front().is_some_and(|(at, _)| now.saturating_duration_since(*at) > MAX_AGE);
         self.changes.len() > 1 && (old || self.changes.len() > MAX_CHANGES || self.bytes > MAX_BYTES)
     }
 }
 
-/// The ring of recent changes and the signal that it moved.
+/// The bounded buffer of recent changes, with a notification for watchers.
 pub(crate) struct ChangeLog {
     ring: Mutex<Ring>,
     updated: watch::Sender<()>,
 }
 
 impl ChangeLog {
-    /// Knows nothing of what came up to `revision`.
+    /// Creates an empty log whose first change will follow `revision`.
     pub(crate) fn new(revision: Revision) -> Self {
         let ring = Ring { changes: VecDeque::new(), last_dropped: revision, bytes: 0, closed: false };
         Self { ring: Mutex::new(ring), updated: watch::Sender::new(()) }
@@ -78,7 +78,7 @@ impl ChangeLog {
         self.ring.lock().ignore_poison()
     }
 
-    /// Appends the change of the next revision. The newest is always kept, whatever its size.
+    /// Appends the change with the next revision, and drops old ones. The newest change is always kept, whatever its size.
     pub(crate) fn push(&self, change: Change) {
         self.push_at(base::env::instant(), change);
     }
@@ -97,13 +97,14 @@ impl ChangeLog {
         self.updated.send_replace(());
     }
 
-    /// No more changes will come: watchers end when they have seen what is here.
+    /// Closes the log. Watchers end once they have received the remaining changes.
     pub(crate) fn close(&self) {
         self.ring().closed = true;
         self.updated.send_replace(());
     }
 
-    /// What follows `revision`. A revision that this log has not reached yet has nothing after it.
+    /// Returns the change that follows `revision`. For a revision that the log has not reached, the result is
+    /// [`NextChange::Pending`].
     pub(crate) fn after(&self, revision: Revision) -> NextChange {
         let ring = self.ring();
         let Some(index) = revision.checked_sub(ring.last_dropped) else { return NextChange::Expired };
@@ -114,7 +115,7 @@ impl ChangeLog {
         }
     }
 
-    /// Tells when something was pushed, or the log closed.
+    /// Returns a receiver that is notified when a change is added or the log is closed.
     pub(crate) fn listen(&self) -> watch::Receiver<()> {
         self.updated.subscribe()
     }

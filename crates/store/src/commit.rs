@@ -1,49 +1,50 @@
-//! What is stored, and what a commit is made of: guards and writes, checked against limits before anything is queued.
+//! The store's entries and commits. A commit consists of guards and writes, and is checked against size limits before it is
+//! queued.
 
 use crate::{KeyState, Result, Revision, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Most bytes in a key.
+/// The maximum length of a key, in bytes.
 pub const MAX_KEY: usize = 512;
-/// Most bytes in a value: 8 MiB.
+/// The maximum size of a value, in bytes (8 MiB).
 pub const MAX_VALUE: usize = 8 << 20;
-/// Most writes in a commit.
+/// The maximum number of writes in a commit.
 pub const MAX_WRITES: usize = 10_000;
-/// Most guards in a commit: each write may have its own.
+/// The maximum number of guards in a commit. It allows one for each write.
 pub const MAX_GUARDS: usize = MAX_WRITES;
-/// Most bytes in the keys and values of a commit, so that what waits in the queue fits into memory: 64 MiB.
+/// The maximum total size of a commit's keys and values, in bytes (64 MiB). It keeps the queued commits small enough to fit in
+/// memory.
 pub const MAX_COMMIT_BYTES: usize = 64 << 20;
 
-/// A key with its value.
+/// A stored key with its value and revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// 1 to [`MAX_KEY`] bytes.
+    /// The key, which is 1 to [`MAX_KEY`] bytes long.
     pub key: String,
-    /// Up to [`MAX_VALUE`] bytes, meaning nothing to the store.
+    /// The value, of up to [`MAX_VALUE`] bytes. The store does not interpret it.
     pub value: Bytes,
-    /// The commit that last wrote this key.
+    /// The revision of the commit that last wrote this key.
     pub revision: Revision,
 }
 
-/// What a commit rests on.
+/// A precondition on one key. A commit is applied only if all its guards hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Guard {
-    /// The key was last changed by this revision; 0: the key is not there.
+    /// The key must have been last changed at this revision. Revision 0 means that it must not exist.
     Unchanged {
-        /// Which key.
         key: String,
-        /// [`Entry::revision`] as it was read.
+        /// The [`Entry::revision`] that the caller read.
         revision: Revision,
     },
-    /// The key is not there.
+    /// The key must not exist.
     Absent(String),
-    /// The key is there, changed or not.
+    /// The key must exist, at any revision.
     Exists(String),
 }
 
 impl Guard {
-    /// The key it is about.
+    /// Returns the key that the guard applies to.
     pub fn key(&self) -> &str {
         match self {
             Self::Unchanged { key, .. } | Self::Absent(key) | Self::Exists(key) => key,
@@ -58,7 +59,7 @@ impl Guard {
         }
     }
 
-    /// Holds the guard, if the key was last changed by `found` (0: not there)?
+    /// Checks the guard against `found`, the revision at which the key was last changed, or 0 if it does not exist.
     fn check(&self, found: Revision) -> Result<()> {
         let (expected, found) = (self.expected(), KeyState::from_revision(found));
         let holds = match expected {
@@ -69,19 +70,16 @@ impl Guard {
     }
 }
 
-/// One change of one key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// The key has this value from now on.
+    /// Sets the key to this value.
     Put {
-        /// Which key.
         key: String,
-        /// Its value.
         value: Bytes,
     },
-    /// The key is no more. Nothing happens if it was not there.
+    /// Deletes the key. It has no effect if the key does not exist.
     Delete {
-        /// Which key.
         key: String,
     },
 }
@@ -95,50 +93,50 @@ impl Write {
     }
 }
 
-/// Writes that are done together, if all guards hold. Of several writes to one key the last counts.
+/// A set of writes that is applied atomically if all guards hold. If several writes have the same key, the last one wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Commit {
-    /// All must hold. At most [`MAX_GUARDS`].
+    /// The preconditions, all of which must hold. There may be at most [`MAX_GUARDS`].
     pub guards: Vec<Guard>,
-    /// At most [`MAX_WRITES`].
+    /// The changes to apply. There may be at most [`MAX_WRITES`].
     pub writes: Vec<Write>,
 }
 
 impl Commit {
-    /// Nothing yet.
+    /// Creates an empty commit.
     pub const fn new() -> Self {
         Self { guards: Vec::new(), writes: Vec::new() }
     }
 
-    /// … and this key gets this value.
+    /// Adds a write that sets `key` to `value`.
     #[must_use]
     pub fn put(mut self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.writes.push(Write::Put { key: key.into(), value: value.into() });
         self
     }
 
-    /// … and this key is deleted.
+    /// Adds a write that deletes `key`.
     #[must_use]
     pub fn delete(mut self, key: impl Into<String>) -> Self {
         self.writes.push(Write::Delete { key: key.into() });
         self
     }
 
-    /// … if this key was last changed by `revision`; 0: if it is not there.
+    /// Adds a guard that `key` was last changed at `revision`. Revision 0 requires that the key does not exist.
     #[must_use]
     pub fn if_unchanged(mut self, key: impl Into<String>, revision: Revision) -> Self {
         self.guards.push(Guard::Unchanged { key: key.into(), revision });
         self
     }
 
-    /// … if this key is not there.
+    /// Adds a guard that `key` does not exist.
     #[must_use]
     pub fn if_absent(mut self, key: impl Into<String>) -> Self {
         self.guards.push(Guard::Absent(key.into()));
         self
     }
 
-    /// … if this key is there.
+    /// Adds a guard that `key` exists.
     #[must_use]
     pub fn if_exists(mut self, key: impl Into<String>) -> Self {
         self.guards.push(Guard::Exists(key.into()));
@@ -180,17 +178,18 @@ const fn check_limit(what: &'static str, found: usize, limit: usize) -> Result<(
     if found <= limit { Ok(()) } else { Err(StoreError::TooLarge { what, found, limit }) }
 }
 
-/// A commit within the limits: one write per key, None deletes.
+/// A commit that has passed the size limits, with one write per key. A value of `None` deletes the key.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     pub(crate) guards: Vec<Guard>,
     pub(crate) writes: BTreeMap<String, Option<Bytes>>,
-    /// Size of keys and values.
+    /// The total size of the keys and values, in bytes.
     pub(crate) bytes: usize,
 }
 
 impl Prepared {
-    /// The first guard that does not hold is the error. `last_change` says when a key was last changed, 0 if it is not there.
+    /// Checks all guards, and fails with the first one that does not hold. `last_change` returns the revision at which a key was
+    /// last changed, or 0 if it does not exist.
     pub(crate) fn check<E: From<StoreError>>(&self, last_change: impl Fn(&str) -> Result<Revision, E>) -> Result<(), E> {
         self.guards.iter().try_for_each(|guard| Ok(guard.check(last_change(guard.key())?)?))
     }

@@ -1,58 +1,58 @@
-//! What can go wrong with a store, in sentences.
+//! The store's error type.
 
 use crate::KeyState;
 
-/// Shorthand.
+/// A `Result` whose error type defaults to [`StoreError`].
 pub type Result<T, E = StoreError> = std::result::Result<T, E>;
 
-/// An error of a store. Only [`StoreError::Refused`] is worth another try, after reading and thinking again.
+/// An error from a store. Only [`StoreError::Refused`] is worth retrying, after reading the current state again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// A guard did not hold: the world has moved since it was read. Nothing was written.
+    /// A guard did not hold, because its key has changed since it was read. Nothing was written.
     #[error("commit refused: key `{key}` is {found}, expected {expected}")]
     Refused {
         /// The key of the first guard that did not hold.
         key: String,
-        /// What the guard wanted.
+        /// The state of the key that the guard required.
         expected: KeyState,
-        /// What is there.
+        /// The actual state of the key.
         found: KeyState,
     },
-    /// The commit is over a limit. Nothing was written.
+    /// The commit exceeds a size limit. Nothing was written.
     #[error("commit refused: {what} of {found} is over the limit of {limit}")]
     TooLarge {
-        /// What is too large: `value in bytes`, `number of writes`…
+        /// The quantity that exceeds its limit, such as `value in bytes` or `number of writes`.
         what: &'static str,
-        /// How large it is.
+        /// The actual size or count.
         found: usize,
-        /// How large it may be.
+        /// The maximum size or count.
         limit: usize,
     },
-    /// A key is the empty text. Nothing was written.
+    /// The commit has an empty key. Nothing was written.
     #[error("commit refused: a key is empty; a key has 1 to {} bytes", crate::MAX_KEY)]
     EmptyKey,
-    /// The file was written by a newer version.
+    /// The store's file was written by a newer version of Roost.
     #[error(
         "store {path}: has format {found}, but this version reads formats up to {known}; run the version that wrote it or a newer one"
     )]
     Format {
-        /// The file.
+        /// The path of the store's file.
         path: String,
-        /// Its format.
+        /// The file's format version.
         found: u64,
-        /// The newest format known here.
+        /// The newest format version that this build supports.
         known: u64,
     },
-    /// The disk, or the file on it. A commit that fails so may or may not have been written, and further calls fail until the
-    /// store is opened again.
+    /// Accessing the store's file failed. A commit that fails this way may or may not have been written, and further calls fail
+    /// until the store is reopened.
     #[error("store {path}: {cause}")]
     Io {
-        /// The file.
+        /// The path of the store's file.
         path: String,
-        /// What it said.
+        /// The message of the underlying error.
         cause: String,
     },
-    /// The store was closed, or its writer died; it must be opened again.
+    /// The store was closed, or its writer thread has exited. It must be reopened.
     #[error("the store is closed")]
     Closed,
 }

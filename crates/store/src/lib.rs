@@ -1,14 +1,16 @@
-//! The state of the cluster: versioned keys, guarded commits, watches. One contract, one conformance [`suite`].
+//! The key-value store for the cluster state, with revisions, guarded commits and watches. All implementations must pass the
+//! conformance [`suite`].
 //!
-//! A store is a map from keys to bytes with one [`Revision`] for the whole, raised by exactly one with every commit.
-//! Whoever decides something reads at a revision, thinks, and commits under [`Guard`]s that say what the thought rested
-//! on; the commit is refused if that has moved. Leadership is a key: the leader guards each of its commits with the
-//! revision at which it wrote that key, so a deposed leader cannot commit anything (fencing).
+//! A store maps keys to bytes and has a single [`Revision`], which every commit raises by exactly one. A client reads at a
+//! revision, decides, and commits with [`Guard`]s on the keys that it read. The commit is rejected if any of them has changed.
 //!
-//! * [`memory`]: for tests and simulation. Forgets.
-//! * [`embedded`]: one manager, one file, durable.
+//! Leadership is a key too. The leader guards each commit with the revision at which it wrote that key, so a deposed leader
+//! cannot commit anything (fencing).
 //!
-//! *Invariant:* knows keys and bytes, nothing of what they mean. Values are never interpreted, and never logged.
+//! * [`memory`]: not persistent, for tests and simulation.
+//! * [`embedded`]: a durable store in one file, for a single manager.
+//!
+//! *Invariant:* the store handles only keys and bytes. Values are never interpreted and never logged.
 
 mod change_log;
 mod commit;
@@ -25,25 +27,30 @@ pub use futures_util::future::BoxFuture;
 pub use revision::{KeyState, Revision};
 pub use watch::{Event, Watch};
 
-/// The contract. Object-safe; shared as `Arc<dyn Store>`.
+/// The interface of a store. It is object-safe, and is shared as `Arc<dyn Store>`.
 ///
-/// Laws, each a function in [`suite`]: a commit that was acknowledged is seen by every later read; revisions rise by
-/// exactly one; a commit is done whole or not at all; watchers see every change once and in order, or are told to start
-/// over.
+/// Every implementation has these properties, which [`suite`] tests:
+///
+/// * An acknowledged commit is visible to every later read.
+/// * Each commit raises the revision by exactly one.
+/// * A commit is applied completely or not at all.
+/// * A watcher receives every change once and in order, or receives [`Event::StartOver`].
 pub trait Store: Send + Sync {
-    /// Everything below a prefix, ordered by key, with the revision it is from. `""` is everything. A prefix is plain
-    /// text: `job/` does not cover `jobs/x`, and `job` covers both.
+    /// Returns all entries whose key starts with `prefix`, ordered by key, and the revision at which they were read. The prefix
+    /// is plain text: `job/` does not match `jobs/x`, `job` does, and `""` matches every key.
     fn read(&self, prefix: &str) -> BoxFuture<'_, Result<(Revision, Vec<Entry>)>>;
 
-    /// One key, or None.
+    /// Returns a key's entry, or `None` if the key does not exist.
     fn get(&self, key: &str) -> BoxFuture<'_, Result<Option<Entry>>>;
 
-    /// All writes if all guards hold, else nothing. Durable when it returns; the revision is that of this commit. A
-    /// future dropped before it is ready may or may not have committed, and so may one that failed with
-    /// [`StoreError::Io`]. Commits in flight at the same time may be done in any order.
+    /// Applies all writes if all guards hold, and otherwise none. Returns the commit's revision once it is durable.
+    ///
+    /// The outcome is unknown if the future is dropped early or fails with [`StoreError::Io`]. Concurrent commits may be applied
+    /// in any order.
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<Revision>>;
 
-    /// Changes below a prefix that are newer than `from`. The first event is [`Event::StartOver`] if `from` is 0, or so
-    /// old that the changes since are forgotten, or newer than this store (it is of another history).
+    /// Watches the keys that start with `prefix` for changes after revision `from`. The first event is [`Event::StartOver`] if
+    /// `from` is 0, is older than the retained changes, or is newer than this store's revision, which means that it came from
+    /// another store.
     fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>>;
 }

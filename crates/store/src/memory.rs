@@ -1,4 +1,4 @@
-//! A store that forgets: for tests and simulation, with the same semantics as the durable ones.
+//! An in-memory store for tests and simulation. It behaves like the durable store, but persists nothing.
 
 use crate::{
     BoxFuture, Commit, Entry, Result, Revision, Store, Watch,
@@ -75,7 +75,7 @@ impl Source for SharedState {
 }
 
 impl Memory {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self { shared: Arc::new(SharedState { state: Mutex::default(), log: Arc::new(ChangeLog::new(0)) }) }
     }

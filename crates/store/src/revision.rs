@@ -1,23 +1,23 @@
-//! How far the store is, and when a key was changed.
+//! Store revisions, and the key states that guards compare.
 
 use std::fmt;
 
-/// Revision of the whole store. Every successful commit raises it by exactly one; 0 is the empty store.
+/// A revision of the whole store. Every successful commit raises it by exactly one, and 0 is the empty store.
 pub type Revision = u64;
 
-/// What a guard wants of a key, or what it found.
+/// The state of a key, as a guard requires it or as it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyState {
-    /// The key is not there.
+    /// The key does not exist.
     Absent,
-    /// The key is there, at whatever revision.
+    /// The key exists, at any revision.
     Present,
-    /// The key is there and was last changed by this revision.
+    /// The key exists and was last changed at this revision.
     At(Revision),
 }
 
 impl KeyState {
-    /// What a revision means in a guard: 0 is "not there".
+    /// Converts a key's revision into its state. Revision 0 means that the key does not exist.
     pub(crate) const fn from_revision(revision: Revision) -> Self {
         if revision == 0 { Self::Absent } else { Self::At(revision) }
     }

@@ -1,4 +1,4 @@
-//! Watching: every change below a prefix once and in order, or "start over".
+//! Watches, which deliver every change under a key prefix once and in order, or else start over with all entries.
 
 use crate::{
     BoxFuture, Entry, Result, Revision, StoreError,
@@ -7,30 +7,30 @@ use crate::{
 use std::sync::{Arc, Weak};
 use tokio::sync::watch::Receiver;
 
-/// What a watcher is told.
+/// An event that a [`Watch`] delivers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Forget everything: this is all there is below the prefix. Ordinary: first event of a watch from 0, and whenever a
-    /// watcher is too far behind.
+    /// All entries under the prefix, which replace whatever the watcher had. This is not an error: it is the first event of a
+    /// watch from revision 0, and it recurs whenever a watcher falls too far behind.
     StartOver {
-        /// The revision this is from.
+        /// The revision at which the entries were read.
         revision: Revision,
-        /// Ordered by key.
+        /// The entries, ordered by key.
         entries: Vec<Entry>,
     },
-    /// One commit's changes below the prefix. Never empty.
+    /// The changes that one commit made under the prefix. There is always at least one.
     Changed {
         /// The commit's revision.
         revision: Revision,
-        /// Keys that have a new value, ordered by key.
+        /// The entries that were created or updated, ordered by key.
         puts: Vec<Entry>,
-        /// Keys that are no more, ordered.
+        /// The keys that were deleted, in order.
         deletes: Vec<String>,
     },
 }
 
 impl Event {
-    /// The part of a change that is below a prefix; None if there is none.
+    /// Returns the part of a change that is under `prefix`, or `None` if there is none.
     fn for_prefix(prefix: &str, change: &Change) -> Option<Self> {
         let puts: Vec<_> = change.puts.iter().filter(|entry| entry.key.starts_with(prefix)).cloned().collect();
         let deletes: Vec<_> = change.deletes.iter().filter(|key| key.starts_with(prefix)).cloned().collect();
@@ -38,7 +38,7 @@ impl Event {
         touched.then_some(Self::Changed { revision: change.revision, puts, deletes })
     }
 
-    /// Where a watch that saw this event stands: give it to [`crate::Store::watch`] to go on from here.
+    /// Returns the revision that a watcher has reached with this event. Pass it to [`crate::Store::watch`] to resume from there.
     pub const fn revision(&self) -> Revision {
         match self {
             Self::StartOver { revision, .. } | Self::Changed { revision, .. } => *revision,
@@ -46,21 +46,21 @@ impl Event {
     }
 }
 
-/// Where a watcher gets everything below a prefix when it has to start over.
+/// The store from which a watch reads all entries when it has to start over.
 pub(crate) trait Source: Send + Sync {
-    /// Everything below a prefix at one revision.
+    /// Reads all entries whose key starts with `prefix`, at a single revision.
     fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>>;
 }
 
-/// A watch from [`crate::Store::watch`]. Holds no place in any queue: one that is not read costs nothing and starts over
-/// later.
+/// A stream of changes, returned by [`crate::Store::watch`]. It has no queue of its own, so a watch that is not read costs
+/// nothing, and starts over when it is read again too late.
 pub struct Watch {
     prefix: String,
-    /// Everything up to here has been told. None: start over.
+    /// The revision up to which all changes have been delivered, or `None` if the watch must start over.
     delivered: Option<Revision>,
     log: Arc<ChangeLog>,
     updated: Receiver<()>,
-    /// Weak, so that a forgotten watch does not keep the store open.
+    /// A weak reference to the store, so that an abandoned watch does not keep it open.
     source: Weak<dyn Source>,
 }
 
@@ -69,8 +69,8 @@ impl Watch {
         Self { prefix: prefix.to_owned(), delivered, log: Arc::clone(log), updated: log.listen(), source }
     }
 
-    /// The next event; waits for one. [`StoreError::Closed`] when the store is gone. Nothing is lost if the future is
-    /// dropped before it is ready.
+    /// Waits for the next event. Fails with [`StoreError::Closed`] once the store is closed. It is cancel-safe: dropping the
+    /// future loses no event.
     pub async fn next(&mut self) -> Result<Event> {
         loop {
             let Some(told) = self.delivered else { return self.start_over().await };

@@ -1,10 +1,10 @@
-//! Both stores keep the contract, and cannot be told apart.
+//! Tests that the memory store and the embedded store both pass the conformance suite and behave identically.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use store::{Commit, Event, MAX_VALUE, Store, embedded::Embedded, memory::Memory};
 
-/// A store in a fresh file; the directory goes with the store.
+/// A temporary directory for an embedded store. Dropping it deletes the directory.
 struct TempStore {
     directory: tempfile::TempDir,
 }
@@ -57,7 +57,7 @@ async fn a_watcher_of_either_that_is_too_far_behind_starts_over() {
 }
 
 mod equivalence {
-    //! Random histories of batches of concurrent commits, refusals and restarts.
+    //! Compares both stores on random sequences of concurrent commits, rejected commits and reopenings.
 
     use super::TempStore;
     use futures_util::future::join_all;
@@ -66,10 +66,10 @@ mod equivalence {
         Commit, Entry, Event, Guard, Result, Revision, Store, StoreError, Watch, Write, embedded::Embedded, memory::Memory,
     };
 
-    /// Keys that are prefixes of each other, and differ in more than ASCII.
+    /// Test keys, which include prefixes of each other and non-ASCII characters.
     const KEYS: [&str; 6] = ["a", "a/", "a/x", "a/é", "ab", "b"];
 
-    /// A guard whose revision is taken relative to what the key has when the batch begins: 0 is true, others are not.
+    /// A generated guard. `off_by` is added to the key's revision at the start of the batch, so only 0 matches that revision.
     #[derive(Clone, Debug)]
     enum GuardSpec {
         Unchanged { key: usize, off_by: Revision },
@@ -77,7 +77,7 @@ mod equivalence {
         Exists(usize),
     }
 
-    /// Which key gets what; None deletes.
+    /// Generated writes, each an index into `KEYS` and a value. `None` deletes the key.
     type Writes = Vec<(usize, Option<u8>)>;
 
     #[derive(Clone, Debug)]
@@ -122,7 +122,8 @@ mod equivalence {
         join_all(commits.iter().map(|c| store.commit(c.clone()))).await
     }
 
-    /// Everything that touches a prefix up to a revision. A marker commit makes the end visible to the watcher.
+    /// Collects a watch's events up to revision `until`. The caller commits a marker key at that revision, so that the watch has
+    /// a last event.
     async fn events(watch: &mut Watch, until: Revision) -> Vec<Event> {
         let mut events = Vec::new();
         while events.last().is_none_or(|e: &Event| e.revision() < until) {
@@ -144,7 +145,7 @@ mod equivalence {
 
         async fn commits(&self, commits: &[Commit]) -> Result<(), TestCaseError> {
             let from = self.memory.read("").await.unwrap().0;
-            // From 0 when nothing was committed yet: both start over.
+            // If nothing has been committed yet, `from` is 0 and both watches start over.
             let mut watches = (self.memory.watch("a/", from).await.unwrap(), self.embedded().watch("a/", from).await.unwrap());
             let outcomes = (commit_all(&self.memory, commits).await, commit_all(self.embedded(), commits).await);
             prop_assert_eq!(&outcomes.0, &outcomes.1);
@@ -154,7 +155,7 @@ mod equivalence {
             let until = self.memory.commit(mark.clone()).await.unwrap();
             prop_assert_eq!(self.embedded().commit(mark).await, Ok(until));
             let heard = (events(&mut watches.0, until).await, events(&mut watches.1, until).await);
-            // A start over takes whatever is there when it is read.
+            // A `StartOver` event contains the entries at the time it is read, which are the same in both stores.
             prop_assert_eq!(heard.0, heard.1);
             Ok(())
         }

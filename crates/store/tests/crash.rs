@@ -1,6 +1,6 @@
-//! A process killed at any moment loses nothing it acknowledged, and leaves no commit half done.
+//! Tests that a process killed at any moment loses no acknowledged commit and leaves none half applied.
 //!
-//! The test starts itself again as the process to be killed.
+//! The test runs its own binary as the process to be killed.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -14,12 +14,12 @@ use std::{
 use store::{Commit, Entry, Revision, Store, embedded::Embedded};
 
 const THIS_TEST: &str = "a_killed_store_keeps_what_it_acknowledged";
-/// Says which file to commit to, and thereby that this process is the one to be killed.
+/// The environment variable that marks this process as the one to be killed. Its value is the path of the store to commit to.
 const VICTIM_ENV: &str = "ROOST_TEST_STORE_VICTIM";
 const ROUNDS: u64 = 12;
-/// Further rounds are added on a machine so busy that little happens in each.
+/// The maximum number of rounds. Rounds beyond `ROUNDS` run only if a busy machine has acknowledged too few commits.
 const MAX_ROUNDS: u64 = 200;
-/// Fewer acknowledged commits than this prove nothing.
+/// The minimum number of acknowledged commits for the test to be meaningful.
 const MIN_COMMITS: u64 = 100;
 const CLIENTS: u64 = 4;
 
@@ -45,7 +45,8 @@ fn a_killed_store_keeps_what_it_acknowledged() {
     panic!("too little happened in {MAX_ROUNDS} rounds to mean anything: {acknowledged:?}");
 }
 
-/// The first rounds end while the file is being made or opened, later ones anywhere in the work.
+/// Returns a random delay before the kill. The first rounds hit the creation or opening of the file, and later ones hit the
+/// commits.
 fn kill_delay(round: u64) -> Duration {
     let seed = u64::from_le_bytes(base::env::random_bytes());
     Duration::from_micros(if round < 4 { seed % 20_000 } else { 20_000 + seed % 200_000 })
@@ -55,7 +56,7 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// Killed and collected, whatever happens.
+/// A child process that is killed and reaped when it is dropped.
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {
@@ -65,7 +66,8 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// Lets a victim work for so long. What each client was told, in order.
+/// Runs a committing child process and kills it after `pause`. Returns the acknowledged commits in order, each as a client and
+/// its commit number.
 fn kill_after(path: &Path, pause: Duration) -> Vec<(u64, u64)> {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args([THIS_TEST, "--exact", "--nocapture"]).env(VICTIM_ENV, path);
@@ -77,7 +79,8 @@ fn kill_after(path: &Path, pause: Duration) -> Vec<(u64, u64)> {
     reader.join().unwrap()
 }
 
-/// The lines that are whole: the kill may have cut off the last.
+/// Parses the acknowledgements that the child printed. An unterminated last line is ignored, because the kill may have cut it
+/// off.
 fn acknowledgements(mut pipe: ChildStderr) -> Vec<(u64, u64)> {
     let mut said = String::new();
     pipe.read_to_string(&mut said).unwrap();
@@ -89,7 +92,7 @@ fn acknowledgements(mut pipe: ChildStderr) -> Vec<(u64, u64)> {
     whole.lines().map(|line| parse(line).unwrap_or_else(|| panic!("the victim said: {said}"))).collect()
 }
 
-/// Commits until it is killed.
+/// Runs in the child process, and commits from several clients until it is killed.
 fn victim(path: &Path) {
     let store = Embedded::open(path).unwrap();
     runtime().block_on(async {
@@ -97,7 +100,7 @@ fn victim(path: &Path) {
     });
 }
 
-/// Commit number n of a client puts two keys and its own number, and deletes the two keys of number n - 3.
+/// Runs one client's commits. Commit `n` writes two keys and the number `n`, and deletes the two keys of commit `n - 3`.
 async fn run_client(store: &Embedded, client: u64) {
     let last = format!("last/{client}");
     let found = store.get(&last).await.unwrap();
@@ -128,7 +131,7 @@ async fn verify_store(path: &Path, acknowledged: &BTreeMap<u64, u64>) {
         let last = store.get(&format!("last/{client}")).await.unwrap().map_or(0, |entry| number(&entry));
         let told = acknowledged.get(&client).copied().unwrap_or(0);
         assert!(last >= told, "client {client} was told {told}, but the store ends at {last}");
-        // Only what was on its way may be there beyond what was told, and a client has one commit on its way.
+        // The store may be ahead of the acknowledgements, but only by the one commit that each client had in flight.
         let (_, entries) = store.read(&format!("n/{client}/")).await.unwrap();
         let mut found: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();
         found.sort();

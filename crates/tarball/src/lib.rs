@@ -1,8 +1,9 @@
-//! Tar archives, read and written as bytes, and trees of files as archives and back: holes stay holes, files with several names
-//! stay one, names are any bytes, and attributes come along.
+//! Reads and writes tar archives, and packs and unpacks directory trees. Sparse files, hard links, names in any encoding and
+//! extended attributes are preserved.
 //!
-//! Trees are in use while they are read, and written by strangers. So a file is taken with the length it had, what has gone is
-//! left out, and no path leads out of where something is unpacked ([`unpack::Ground`]).
+//! Trees may change while they are read, and their contents are untrusted. A file is therefore archived with the length it had
+//! when it was opened, entries that vanish are skipped, and no path can escape the directory that an archive is unpacked into
+//! ([`unpack::Destination`]).
 
 pub mod pack;
 mod read;

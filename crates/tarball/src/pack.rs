@@ -1,4 +1,4 @@
-//! A tree of files as an archive, while programs go on changing it.
+//! Packs a directory tree into a tar archive, while other programs may be changing the tree.
 
 use crate::{
     Time,
@@ -28,45 +28,46 @@ use std::{
 };
 use tar::EntryType;
 
-/// Deepest nesting of directories: each level holds a file descriptor.
+/// The maximum directory depth. Each level holds a file descriptor.
 const MAX_DEPTH: usize = 256;
 const OPEN_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
 
-/// What is taken of a name.
+/// A filter's decision on whether to include a path in the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inclusion {
-    /// It, and what is in it as far as that is taken.
+    /// Include the entry. The contents of a directory are filtered individually.
     Include,
-    /// Not the directory, but perhaps something in it.
+    /// Omit the directory's own entry, but descend into it and filter its contents.
     Descend,
-    /// Nothing.
+    /// Omit the entry and everything in it.
     Skip,
 }
 
-/// How files are described.
+/// Options that control which files are packed and how their metadata is recorded.
 #[derive(Clone, Copy, Default)]
 pub struct Options<'a> {
-    /// Users and groups of the container that the files belong to; as they are here when absent.
+    /// The id mapping of the container that owns the files. If absent, host ids are recorded unchanged.
     pub ids: Option<IdMap>,
-    /// Times without fractions: each of those takes as much room as a small file.
+    /// Whether to truncate modification times to seconds. A fractional time needs a pax header, which takes as much space as a
+    /// small file.
     pub whole_seconds: bool,
-    /// What is taken, by its path in the archive; everything when absent.
+    /// A filter that is called with each entry's path in the archive. If absent, everything is included.
     pub filter: Option<&'a dyn Fn(&Path) -> Inclusion>,
-    /// Of what is mounted there only the place is taken: an empty directory or file.
+    /// Whether to stay on one mount. Mount points are then archived as empty directories or files.
     pub one_mount: bool,
 }
 
-/// An archive of files in the making.
+/// Writes files and directory trees into a tar archive.
 pub struct Packer<'a, W> {
     out: Archive<W>,
     options: Options<'a>,
-    /// First name of each file that has several.
+    /// The first archived path of each file with several hard links, by device and inode.
     links: HashMap<(u64, u64), Vec<u8>>,
-    /// Where what is taken is mounted, when that matters.
+    /// The id of the mount being packed, if `one_mount` is set.
     mount: Option<u64>,
 }
 
-/// A name in an open directory, and what it is called in the archive.
+/// An entry to pack: its name in an open directory, and its path in the archive (`label`).
 struct Location<'a> {
     parent: BorrowedFd<'a>,
     name: &'a OsStr,
@@ -75,36 +76,36 @@ struct Location<'a> {
 }
 
 impl<'a, W: Write> Packer<'a, W> {
-    /// Nothing in it.
     pub fn new(out: W, options: Options<'a>) -> Self {
         Self { out: Archive::new(out), options, links: HashMap::new(), mount: None }
     }
 
-    /// Adds what has this name in a directory, with all that is in it, as `label`; an empty one is the top of the archive.
+    /// Adds the entry `name` of `parent`, recursively, at the path `label` in the archive. An empty `label` is the archive's
+    /// root.
     pub fn add(&mut self, parent: BorrowedFd<'_>, name: &OsStr, label: &Path) -> io::Result<()> {
         self.mount = if self.options.one_mount { mount_id(parent, name) } else { None };
         self.add_entry(&Location { parent, name, label: label.to_owned(), depth: 0 })
     }
 
-    /// Adds what is in a directory, without the directory itself, below `label`.
+    /// Adds the contents of a directory below `label`, without an entry for the directory itself.
     pub fn add_contents(&mut self, directory: BorrowedFd<'_>, label: &Path) -> io::Result<()> {
         self.add_children(directory, label, 1)
     }
 
-    /// Adds a file that is at hand.
+    /// Adds a regular file with the given content and mode 0644.
     pub fn add_bytes(&mut self, label: &Path, content: &[u8]) -> io::Result<()> {
         let meta = Meta { path: label.as_os_str().as_bytes().to_vec(), mode: 0o644, ..Meta::default() };
         self.out.write_file(&meta, content.len() as u64, content)
     }
 
-    /// The end marker.
+    /// Writes the end-of-archive marker and flushes the output.
     pub fn finish(self) -> io::Result<()> {
         self.out.finish()
     }
 
     fn add_entry(&mut self, location: &Location<'_>) -> io::Result<()> {
         let stat = match fstatat(location.parent, location.name, AtFlags::AT_SYMLINK_NOFOLLOW) {
-            // Gone since its directory was read.
+            // The entry was removed after its directory was listed.
             Err(Errno::ENOENT) if location.depth > 0 => return Ok(()),
             stat => stat.map_err(location.with_path())?,
         };
@@ -120,7 +121,7 @@ impl<'a, W: Write> Packer<'a, W> {
             SFlag::S_IFLNK => self.add_symlink(location, &stat),
             SFlag::S_IFIFO => self.out.write_entry(EntryType::Fifo, &self.meta(location, &stat)),
             _ if location.depth == 0 => Err(location.with_path()(io::Error::other("sockets and devices cannot be copied"))),
-            // Sockets belong to programs that run, and devices mean nothing elsewhere.
+            // Skip sockets, which belong to running programs, and devices, which are meaningless on another machine.
             _ => Ok(()),
         }
     }
@@ -161,7 +162,8 @@ impl<'a, W: Write> Packer<'a, W> {
         Ok(())
     }
 
-    /// A file that grows or shrinks meanwhile is cut, or filled with zeros, to the length it had.
+    /// Adds a regular file. If it grows or shrinks while it is read, it is truncated or zero-padded to the length it had when
+    /// opened.
     fn add_file(&mut self, location: &Location<'_>) -> io::Result<()> {
         let Some(opened) = location.open(OFlag::empty())? else { return Ok(()) };
         let stat = fstat(&opened).map_err(location.with_path())?;
@@ -191,7 +193,7 @@ impl<'a, W: Write> Packer<'a, W> {
         self.out.write_entry(EntryType::Symlink, &Meta { link: link.as_bytes().to_vec(), ..self.meta(location, stat) })
     }
 
-    /// A further name of a file that has been written.
+    /// Adds a hard link if the same inode is already in the archive. Returns whether it did.
     fn try_add_hard_link(&mut self, location: &Location<'_>, stat: &FileStat) -> io::Result<bool> {
         let Some(first) = self.links.get(&(stat.st_dev, stat.st_ino)).cloned() else { return Ok(false) };
         let meta = Meta { link: first, ..self.meta(location, stat) };
@@ -217,7 +219,7 @@ impl<'a, W: Write> Packer<'a, W> {
     }
 }
 
-/// `/proc` and `/sys` hold no files to copy: their sizes are wrong, and many cannot be read.
+/// Whether a directory is on procfs or sysfs. Their files are not copied, because their sizes are wrong and many cannot be read.
 fn is_proc_or_sysfs(directory: &OwnedFd) -> bool {
     fstatfs(directory).is_ok_and(|found| [PROC_SUPER_MAGIC, SYSFS_MAGIC].contains(&found.filesystem_type()))
 }
@@ -227,7 +229,7 @@ impl Location<'_> {
         with_path(&self.label)
     }
 
-    /// None when it is not there any more, or something else by now.
+    /// Opens the entry. Returns `None` if it has been removed or replaced by an entry of another type.
     fn open(&self, kind: OFlag) -> io::Result<Option<OwnedFd>> {
         match openat(self.parent, self.name, OPEN_FLAGS | kind, Mode::empty()) {
             Ok(opened) => Ok(Some(opened)),
@@ -237,7 +239,7 @@ impl Location<'_> {
     }
 }
 
-/// An error that says of which file it is.
+/// Returns a function that prefixes an error with the file's path in the archive.
 fn with_path<E: Into<io::Error>>(label: &Path) -> impl Fn(E) -> io::Error {
     let shown = if label.as_os_str().is_empty() { "/".to_owned() } else { label.display().to_string() };
     move |error| {
@@ -246,7 +248,7 @@ fn with_path<E: Into<io::Error>>(label: &Path) -> impl Fn(E) -> io::Error {
     }
 }
 
-/// Which mount a name is on (statx(2)). None before Linux 5.8, where nobody can tell.
+/// Returns the id of the mount that an entry is on (statx(2)). Returns `None` before Linux 5.8, which does not report it.
 fn mount_id(parent: BorrowedFd<'_>, name: &OsStr) -> Option<u64> {
     let name = CString::new(name.as_bytes()).ok()?;
     // SAFETY: all-zero is a valid statx, which is only written to.
@@ -261,7 +263,7 @@ fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits())
 }
 
-/// Names in a directory, in order of their bytes.
+/// Lists the names in a directory, sorted bytewise.
 fn sorted_names(directory: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
     let mut listing = Dir::openat(directory, ".", OPEN_FLAGS | OFlag::O_DIRECTORY, Mode::empty())?;
     let mut names = Vec::new();

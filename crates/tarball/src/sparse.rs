@@ -1,4 +1,4 @@
-//! Which parts of a file have data.
+//! Finds and reads the data regions (pieces) of sparse files.
 
 use nix::{
     errno::Errno,
@@ -9,12 +9,14 @@ use std::{
     io::{self, Read, Seek as _, SeekFrom},
 };
 
-/// Holes shorter than this are written as zeros, so that how a file system places small files makes no other archive.
+/// Holes shorter than this are archived as zeros, so that the archive does not depend on how a file system allocates small files.
 const MIN_HOLE_BYTES: u64 = 64 << 10;
-/// Most pieces of one file, well below what readers take; a file with more is written whole.
+/// The maximum number of pieces of one file, well below what tar readers accept. A file with more is archived as a non-sparse
+/// file.
 const MAX_PIECES: usize = 50_000;
 
-/// Offset and length of each piece with data, in order; None for a file without a hole worth it.
+/// Returns the offset and length of each data region of a file, in order. Returns `None` if the file has no sizeable holes, or
+/// too many.
 pub fn pieces(file: &File, size: u64) -> io::Result<Option<Vec<(u64, u64)>>> {
     if size < MIN_HOLE_BYTES {
         return Ok(None);
@@ -38,7 +40,7 @@ pub fn pieces(file: &File, size: u64) -> io::Result<Option<Vec<(u64, u64)>>> {
     Ok((holes >= MIN_HOLE_BYTES).then_some(found))
 }
 
-/// None: there is nothing of the kind from here to the end, or the file system cannot tell.
+/// Seeks to the next data or hole at or after `from`. Returns `None` if there is none before the end of the file.
 fn seek(file: &File, from: u64, what: Whence) -> io::Result<Option<u64>> {
     let from = i64::try_from(from).map_err(io::Error::other)?;
     match lseek(file, from, what) {
@@ -48,13 +50,12 @@ fn seek(file: &File, from: u64, what: Whence) -> io::Result<Option<u64>> {
     }
 }
 
-/// The pieces of a file, one after the other. What is missing by now is zeros.
+/// A reader that concatenates the data regions of a file. If the file has shrunk, the missing bytes read as zeros.
 pub struct PieceReader<'a> {
-    /// The file.
     pub file: &'a File,
-    /// What is left of them.
+    /// The offset and length of the pieces that remain to be read.
     pub pieces: &'a [(u64, u64)],
-    /// Read of the first.
+    /// The number of bytes already read from the first remaining piece.
     pub done: u64,
 }
 

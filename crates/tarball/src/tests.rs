@@ -1,4 +1,4 @@
-//! Trees there and back.
+//! Round-trip tests that pack directory trees and unpack them again.
 
 use crate::{
     pack::{Inclusion, Options, Packer},
@@ -99,7 +99,8 @@ fn a_tree_survives_a_round_trip() {
     assert_eq!(fs::read(came.join("shut/file")).unwrap(), b"x");
 }
 
-/// Writes on, or cuts, a file as soon as its header has been written.
+/// An output that runs `act` when the header of `in/log` is written, so that a test can grow or truncate that file during
+/// packing.
 struct HookWriter<'a> {
     bytes: Vec<u8>,
     act: Cell<Option<Box<dyn FnOnce() + 'a>>>,
@@ -151,7 +152,7 @@ fn a_truncated_archive_does_not_damage_existing_files() {
         fs::write(old.join("in/a"), "old").unwrap();
         let error = unpack_into(&old, &archive[..end]).unwrap_err().to_string();
         assert!(error.contains("cut off") || error.contains("truncated"), "{end}: {error}");
-        // The last one was complete, and only the archive's own end is missing.
+        // In the last case the file is complete, and only the archive's end marker is missing.
         let length = if end == archive.len() - 1_024 { 5_000 } else { 3 };
         assert_eq!(fs::metadata(old.join("in/a")).unwrap().len(), length, "{end}");
         assert_eq!(fs::read_dir(old.join("in")).unwrap().count(), 1, "nothing half done stays");
@@ -170,7 +171,7 @@ fn existing_entries_are_replaced_without_following_symlinks() {
     fs::write(at("secret"), "mine").unwrap();
     symlink("../../secret", at("out/in/a")).unwrap();
     fs::write(at("out/in/b"), "old").unwrap();
-    // Again: both are names of one file by then.
+    // Unpack twice: the second time, both paths are already hard links to one file.
     for _ in 0..2 {
         unpack_into(&at("out"), &archive[..]).unwrap();
         assert_eq!(fs::read_dir(at("out/in")).unwrap().count(), 2);
@@ -180,7 +181,7 @@ fn existing_entries_are_replaced_without_following_symlinks() {
     fs::remove_file(at("out/in/a")).unwrap();
     fs::create_dir(at("out/in/a")).unwrap();
     assert!(unpack_into(&at("out"), &archive[..]).unwrap_err().to_string().starts_with("in/a: "), "a folder is not taken away");
-    // A link that the archive brought itself leads nowhere.
+    // A symbolic link that the archive itself created is not followed.
     let mut tar = tar::Builder::new(Vec::new());
     let mut link = tar::Header::new_gnu();
     link.set_entry_type(tar::EntryType::Symlink);

@@ -1,19 +1,20 @@
-//! When a file was changed, as file systems and archives say it.
+//! File modification times, and their text form in pax records.
 
 use nix::sys::time::TimeSpec;
 use std::fmt;
 
-/// A time since 1970. Also before that, nanoseconds count forwards.
+/// A time relative to the Unix epoch. `nanos` is always added to `seconds`, even for times before 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Time {
-    /// Whole seconds.
+    /// Whole seconds since the Unix epoch.
     pub seconds: i64,
-    /// Less than a second.
+    /// The fraction of a second, in nanoseconds.
     pub nanos: u32,
 }
 
 impl Time {
-    /// `-1.5`, `1700000000`, `1700000000.123456789`: seconds with at most nine digits taken of the fraction.
+    /// Parses a pax timestamp such as `-1.5`, `1700000000` or `1700000000.123456789`. Fractional digits after the ninth are
+    /// ignored.
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?;
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));

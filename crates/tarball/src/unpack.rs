@@ -1,5 +1,5 @@
-//! An archive as files. Each appears whole or not at all: until then, what had its name stays, so that an archive which is cut off
-//! costs nothing that was there.
+//! Unpacks a tar archive into a directory. Each file is replaced atomically once it is complete, so a truncated archive never
+//! damages an existing file.
 
 use crate::{Entry, Kind, TarError, Walker, xattrs};
 use nix::{
@@ -23,45 +23,46 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Bytes read and written at once.
+/// The size of the buffer for copying file data, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// What follows an archive's end marker, at most: tar(1) fills blocks of 10 KiB.
+/// The maximum number of bytes drained after an archive's end marker. tar(1) pads archives to a multiple of 10 KiB.
 const MAX_TRAILER_BYTES: u64 = 1 << 20;
-/// Permissions that files have when they change hands: who runs as somebody is not a stranger's to say.
+/// The mode bits that are preserved when ownership is not. Set-user-ID and set-group-ID are cleared, because an untrusted archive
+/// must not create programs that run as the unpacking user.
 const SAFE_MODE_MASK: u32 = 0o1777;
 
-/// Where an archive is unpacked.
+/// The directory that an archive is unpacked into, with its rules for paths and ownership.
 pub trait Destination {
-    /// Opens a directory below it.
+    /// Opens the directory at `path`, relative to the destination.
     fn open(&self, path: &Path) -> nix::Result<OwnedFd>;
 
-    /// Who a user or group of the archive is here. None: files belong to whoever unpacks them.
+    /// Maps a user or group id in the archive to the host's. `None` leaves files owned by the unpacking user.
     fn map_id(&self, id: u64) -> Option<u32>;
 
-    /// Whether no link leads out of it. If not, nothing goes through a link that the archive itself brought.
+    /// Whether symbolic links cannot escape the destination. If they can, entries whose path passes through a link from the same
+    /// archive are rejected.
     fn is_confined(&self) -> bool;
 
-    /// Where an entry goes, by its path; None for nowhere.
+    /// Maps an entry's path in the archive to its path in the destination. `None` skips the entry.
     fn map_path(&self, path: PathBuf) -> Option<PathBuf> {
         Some(path)
     }
 }
 
-/// Why unpacking stopped.
+/// An error from unpacking an archive.
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
     /// The archive cannot be read.
     #[error(transparent)]
     Archive(#[from] TarError),
-    /// The archive holds something that is not taken.
+    /// The archive is incomplete or contains an entry that is not allowed. The string describes the problem.
     #[error("the archive holds {0}")]
     Refused(String),
-    /// A file cannot be made.
+    /// A file or directory cannot be created.
     #[error("{}: {source}", path.display())]
     Create {
-        /// Which, below the ground.
+        /// The entry's path, relative to the destination.
         path: PathBuf,
-        /// Why not.
         source: io::Error,
     },
 }
@@ -72,36 +73,36 @@ impl UnpackError {
     }
 }
 
-/// Puts every entry below the ground. An entry that would lead out is refused, and so is a device. What was complete before an
-/// error stays.
+/// Unpacks every entry into the destination. Rejects devices, and paths that would escape the destination. Entries that were
+/// complete before an error remain.
 pub fn unpack(destination: &dyn Destination, archive: impl Read) -> Result<(), UnpackError> {
     let mut work = Unpacker { destination, created_dirs: Vec::new(), links: BTreeSet::new(), buffer: vec![0; BUFFER_BYTES] };
     let mut walker = Walker::new(archive);
     let done = work.unpack_entries(&mut walker);
-    // Also of what was cut off: nobody could enter them else.
+    // Set the final permissions and times of the created directories even if unpacking failed.
     let finished = work.finish();
     done.and(finished)
 }
 
-/// Where an entry is made: a name in an open directory.
+/// The location at which an entry is created: a name in an open directory.
 #[derive(Clone, Copy)]
 struct Location<'a> {
     parent: BorrowedFd<'a>,
     name: &'a OsStr,
-    /// Below the ground.
+    /// The entry's path, relative to the destination.
     path: &'a Path,
 }
 
 struct Unpacker<'a> {
     destination: &'a dyn Destination,
-    /// Directories that were made. Their times are set last, since making what is in them changes them.
+    /// The directories created so far. Their times are set last, because creating their contents changes them.
     created_dirs: Vec<(PathBuf, FileMeta)>,
-    /// Links that were made.
+    /// The symbolic links created so far. Tracked only if the destination is not confined.
     links: BTreeSet<PathBuf>,
     buffer: Vec<u8>,
 }
 
-/// What a file looks like from outside.
+/// The mode, owner, modification time and extended attributes to set on an unpacked entry.
 struct FileMeta {
     mode: Mode,
     owner: Option<(Uid, Gid)>,
@@ -118,12 +119,13 @@ impl Unpacker<'_> {
         if !walker.has_end_marker() {
             return Err(UnpackError::Refused("no end marker: it was cut off".to_owned()));
         }
-        // Whoever writes it is not to be told that nobody reads.
+        // Drain any trailing padding, so that the writer does not get a broken pipe.
         let _ = io::copy(&mut walker.rest().take(MAX_TRAILER_BYTES), &mut io::sink());
         Ok(())
     }
 
-    /// Where an entry goes; None for the ground itself, which is there.
+    /// Returns an entry's path in the destination, or `None` if the entry is skipped or is the destination itself. Rejects paths
+    /// that contain `..`.
     fn resolve_path(&self, name: &[u8]) -> Result<Option<PathBuf>, UnpackError> {
         let path = Path::new(OsStr::from_bytes(name));
         if path.components().any(|part| part == Component::ParentDir) {
@@ -194,7 +196,7 @@ impl Unpacker<'_> {
         Ok(FileMeta { mode: Mode::from_bits_truncate(mode), owner, modified: entry.mtime.into(), xattrs })
     }
 
-    /// The directory at a path below the ground, made where it is missing.
+    /// Opens the directory at `path` in the destination, creating it and any missing parents.
     fn ensure_directory(&self, path: &Path) -> nix::Result<OwnedFd> {
         match self.destination.open(path) {
             Err(Errno::ENOENT) => {}
@@ -218,7 +220,8 @@ impl Unpacker<'_> {
         self.destination.open(path)
     }
 
-    /// One that is there stays as it is, and so does a link to one: what follows goes where it leads.
+    /// Creates a directory. An existing directory is left unchanged. So is a symbolic link to one, and later entries are unpacked
+    /// through that link.
     fn unpack_directory(&mut self, Location { parent, name, path }: Location<'_>, meta: FileMeta) -> Result<(), UnpackError> {
         match mkdirat(parent, name, Mode::from_bits_truncate(0o700)) {
             Ok(()) => {}
@@ -226,7 +229,7 @@ impl Unpacker<'_> {
             Err(errno) => return Err(UnpackError::for_path(path)(errno)),
         }
         let made = open_directory(parent, name).map_err(UnpackError::for_path(path))?;
-        // Whoever unpacks has to be able to write in it for the time being.
+        // The unpacking user must be able to write to the directory until unpacking ends.
         let open = FileMeta { mode: meta.mode | Mode::S_IRWXU, xattrs: Vec::new(), ..meta };
         open.apply(made.as_fd()).map_err(UnpackError::for_path(path))?;
         self.created_dirs.push((path.to_owned(), meta));
@@ -238,7 +241,7 @@ impl Unpacker<'_> {
             let parent = self.destination.open(path.parent().unwrap_or(Path::new("")));
             match parent.and_then(|parent| open_directory(parent.as_fd(), path.file_name().unwrap_or_default())) {
                 Ok(made) => meta.apply(made.as_fd()).map_err(UnpackError::for_path(path))?,
-                // Removed by somebody else since.
+                // Another process has removed or replaced the directory.
                 Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => {}
                 Err(errno) => return Err(UnpackError::for_path(path)(errno)),
             }
@@ -264,7 +267,8 @@ impl Unpacker<'_> {
 }
 
 impl FileMeta {
-    /// Owner, then mode, then attributes: each clears the next when changed after it. The time last.
+    /// Sets the owner, mode, extended attributes and time, in that order. Changing the owner or mode afterwards could clear the
+    /// set-user-ID bit or attributes.
     fn apply(&self, file: BorrowedFd<'_>) -> nix::Result<()> {
         if let Some((uid, gid)) = self.owner {
             fchown(file, Some(uid), Some(gid))?;
@@ -277,7 +281,7 @@ impl FileMeta {
     }
 }
 
-/// Content with its holes.
+/// Writes an entry's data to a file, preserving the holes of a sparse file.
 fn write_content(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     if entry.size == entry.stored {
         return copy(file, data, entry.stored, buffer);
@@ -306,7 +310,8 @@ fn copy(file: &mut File, data: &mut impl Read, mut left: u64, buffer: &mut [u8])
     Ok(())
 }
 
-/// A file that has no name until it is complete, where the file system can do that (`O_TMPFILE`, open(2)); else a hidden one.
+/// A file that is being written. It is anonymous if the file system supports `O_TMPFILE` (open(2)), and otherwise has a hidden
+/// temporary name.
 struct PendingFile<'a> {
     parent: BorrowedFd<'a>,
     file: File,
@@ -326,7 +331,7 @@ impl<'a> PendingFile<'a> {
         Ok(Self { parent, file: file.into(), hidden: Some(hidden) })
     }
 
-    /// Gives it its name, and takes that from what had it.
+    /// Gives the completed file its final name, atomically replacing any file of that name.
     fn publish(&mut self, name: &OsStr) -> nix::Result<()> {
         if let Some(hidden) = &self.hidden {
             renameat(self.parent, hidden.as_os_str(), self.parent, name)?;
@@ -346,7 +351,8 @@ impl Drop for PendingFile<'_> {
     }
 }
 
-/// Makes something under a name that is free, or beside it and then in place of what has the name.
+/// Creates an entry by calling `create`. If `name` already exists, creates the entry under a temporary name and renames it over
+/// the existing one.
 fn create_or_replace(parent: BorrowedFd<'_>, name: &OsStr, create: impl Fn(&OsStr) -> nix::Result<()>) -> nix::Result<()> {
     if fstatat(parent, name, AtFlags::AT_SYMLINK_NOFOLLOW) == Err(Errno::ENOENT) {
         match create(name) {
@@ -356,7 +362,7 @@ fn create_or_replace(parent: BorrowedFd<'_>, name: &OsStr, create: impl Fn(&OsSt
     }
     let hidden = temporary_name();
     let moved = create(&hidden).and_then(|()| renameat(parent, hidden.as_os_str(), parent, name));
-    // Two names of one file are both left by a rename.
+    // rename(2) leaves both names in place if they are hard links to the same file.
     let _ = unlinkat(parent, hidden.as_os_str(), UnlinkatFlags::NoRemoveDir);
     moved
 }
@@ -365,7 +371,7 @@ fn temporary_name() -> OsString {
     format!(".new-{:016x}", base::env::seed()).into()
 }
 
-/// A path to a file that is open.
+/// Returns the `/proc/self/fd` path of an open file.
 fn proc_fd_path(file: &impl AsRawFd) -> String {
     format!("/proc/self/fd/{}", file.as_raw_fd())
 }

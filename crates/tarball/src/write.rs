@@ -1,52 +1,49 @@
-//! Writes a tar archive: ustar headers, pax records for what does not fit them, GNU's form for sparse files, which every
-//! reader of layers takes and ours keeps sparse.
+//! Writes tar archives: ustar headers, pax records for values that do not fit in them, and the GNU format for sparse files. Every
+//! reader of image layers accepts that format, and this crate's reader preserves the holes.
 
 use crate::Time;
 use std::io::{self, Read, Write};
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
-/// Longest name that fits a header.
+/// The maximum length of a name that fits in a ustar header, in bytes.
 const NAME_FIELD_BYTES: usize = 100;
-/// Zeros for padding, and for files that shrank under us.
+/// A block of zeros, for padding and for files that shrank while they were read.
 const ZEROS: [u8; 512] = [0; 512];
 
-/// One entry, without its data.
+/// The metadata of an entry to write.
 #[derive(Clone, Debug, Default)]
 pub struct Meta {
-    /// Path in the archive; a directory's ends in a slash.
+    /// The entry's path in the archive. A directory's path ends in a slash.
     pub path: Vec<u8>,
-    /// Target of a link.
+    /// The target of a symbolic or hard link.
     pub link: Vec<u8>,
     /// Permission bits.
     pub mode: u32,
-    /// Owner.
     pub uid: u32,
-    /// Group.
     pub gid: u32,
     /// Modification time.
     pub mtime: Time,
-    /// Extended attributes, in order.
+    /// The names and values of the extended attributes, in the order in which they are written.
     pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// A tar archive in the making.
+/// A streaming writer of a tar archive.
 pub struct Archive<W> {
     out: W,
 }
 
 impl<W: Write> Archive<W> {
-    /// Nothing in it.
     pub const fn new(out: W) -> Self {
         Self { out }
     }
 
-    /// An entry without data.
+    /// Writes an entry that has no data, such as a directory or a link.
     pub fn write_entry(&mut self, kind: EntryType, meta: &Meta) -> io::Result<()> {
         self.write_pax_header(meta)?;
         self.write_header(Header::new_ustar(), kind, meta, 0)
     }
 
-    /// A file of `size` bytes. One that is shorter by now is filled with zeros.
+    /// Writes a regular file of `size` bytes. If `data` is shorter, the rest is filled with zeros.
     pub fn write_file(&mut self, meta: &Meta, size: u64, data: impl Read) -> io::Result<()> {
         self.write_pax_header(meta)?;
         self.write_header(Header::new_ustar(), EntryType::Regular, meta, size)?;
@@ -54,12 +51,13 @@ impl<W: Write> Archive<W> {
         self.pad(size)
     }
 
-    /// A file of `size` bytes with holes: its pieces with data are offset and length, in order. `data` is all of them.
+    /// Writes a sparse file of `size` bytes. `pieces` has the offset and length of each data region, in order, and `data` yields
+    /// their concatenated content.
     pub fn write_sparse(&mut self, meta: &Meta, size: u64, pieces: &[(u64, u64)], data: impl Read) -> io::Result<()> {
         let stored = pieces.iter().map(|(_, length)| length).sum();
         self.write_pax_header(meta)?;
         let mut header = Header::new_gnu();
-        // An empty piece at the end says where a file ends that ends in a hole.
+        // If the file ends in a hole, an empty last piece marks the end of the file.
         let end = pieces.last().map_or(0, |(offset, length)| offset + length);
         let all: Vec<(u64, u64)> = pieces.iter().copied().chain((end < size).then_some((size, 0))).collect();
         let gnu = header.as_gnu_mut().ok_or_else(|| io::Error::other("a header without GNU form"))?;
@@ -81,7 +79,7 @@ impl<W: Write> Archive<W> {
         self.pad(stored)
     }
 
-    /// The end marker.
+    /// Writes the end-of-archive marker and flushes the output.
     pub fn finish(mut self) -> io::Result<()> {
         self.out.write_all(&ZEROS)?;
         self.out.write_all(&ZEROS)?;
@@ -102,7 +100,7 @@ impl<W: Write> Archive<W> {
         self.out.write_all(header.as_bytes())
     }
 
-    /// What a header has no room for.
+    /// Writes a pax header for the values that do not fit in a ustar header, if there are any.
     fn write_pax_header(&mut self, meta: &Meta) -> io::Result<()> {
         let mut text = Vec::new();
         if meta.path.len() > NAME_FIELD_BYTES {
@@ -149,14 +147,14 @@ fn fill_sparse_map(fields: &mut [GnuSparseHeader], pieces: &[(u64, u64)]) {
     }
 }
 
-/// As much as fits; the pax record has all of it then.
+/// Copies as much of `text` as fits into a header field. A pax record holds the full value if it is longer.
 fn fill_name_field(field: &mut [u8; NAME_FIELD_BYTES], text: &[u8]) {
     for (to, from) in field.iter_mut().zip(text) {
         *to = *from;
     }
 }
 
-/// A record is preceded by its own length, which counts its own digits.
+/// Appends a pax record. The record starts with its total length, which includes the digits of the length itself.
 fn append_record(text: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     let rest = key.len() + value.len() + 3;
     let mut length = rest + 1;

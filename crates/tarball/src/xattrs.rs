@@ -1,5 +1,5 @@
-//! Extended attributes of files, those of containers as they are inside: which are kept, which say something about the overlay,
-//! and users and groups in them shifted back, and shifted again.
+//! Extended attributes of files: selects those to preserve, recognises overlayfs markers, and maps the user and group ids in them
+//! between the host and a container's user namespace.
 
 use nix::errno::Errno;
 use std::{
@@ -8,40 +8,40 @@ use std::{
     os::fd::{AsRawFd as _, BorrowedFd},
 };
 
-/// File capabilities (capability.h).
+/// The attribute that holds file capabilities (capability.h).
 const CAPABILITY: &[u8] = b"security.capability";
-/// Access control lists (acl(5)).
+/// The attributes that hold access control lists (acl(5)).
 const ACL_NAMES: [&[u8]; 2] = [b"system.posix_acl_access", b"system.posix_acl_default"];
-/// What overlays note beside files (overlayfs documentation), on behalf of root, and of root in a user namespace.
+/// The prefixes of overlayfs's own attributes: one for mounts by root, and one for mounts in a user namespace.
 const OVERLAY_PREFIXES: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
-/// Longest list of names, and longest value (XATTR_LIST_MAX, XATTR_SIZE_MAX in limits.h).
+/// The maximum size of a list of attribute names, and of one value (`XATTR_LIST_MAX` and `XATTR_SIZE_MAX` in limits.h).
 const MAX_XATTR_BYTES: usize = 64 << 10;
-/// Who is seen inside for users that nobody inside is (kernel.overflowuid).
+/// The id shown in a container for unmapped users and groups (`kernel.overflowuid`).
 const OVERFLOW_ID: u32 = 65_534;
 
-/// Users and groups of a container with a range of its own.
+/// The range of host ids that the users and groups of a container's user namespace map to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdMap {
-    /// Who root inside is outside.
+    /// The host id of the container's root user.
     pub first: u32,
-    /// How many there are.
+    /// The number of ids in the range.
     pub count: u32,
 }
 
-/// What the attributes of one file come to.
+/// The extended attributes of one file, split into those to preserve and overlayfs markers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
-    /// To be kept, in order of their names.
+    /// The names and values of the attributes to preserve, sorted by name.
     pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The directory hides those of lower layers.
+    /// Whether this is an opaque directory, which hides the same directory in lower layers.
     pub opaque: bool,
-    /// The file hides a name of lower layers.
+    /// Whether this is a whiteout, which hides a file of the same name in lower layers.
     pub whiteout: bool,
-    /// It is incomplete without the lower layers: `redirect` or `metacopy`.
+    /// The overlayfs feature (`redirect` or `metacopy`) that makes this entry depend on lower layers, if any.
     pub incomplete: Option<&'static str>,
 }
 
-/// The attributes of an open file or directory.
+/// Reads the extended attributes of an open file or directory. With `ids`, the ids in them are mapped to the container's.
 pub fn read(file: BorrowedFd<'_>, ids: Option<IdMap>) -> io::Result<Attributes> {
     let mut found = Attributes::default();
     for name in list_names(file)? {
@@ -63,10 +63,10 @@ pub fn read(file: BorrowedFd<'_>, ids: Option<IdMap>) -> io::Result<Attributes> 
     Ok(found)
 }
 
-/// Sets an attribute. A file system without any of its sort, or a caller who may not set it, does without.
+/// Sets an extended attribute. Does nothing if the file system does not support it or the caller lacks permission.
 pub fn write(file: BorrowedFd<'_>, name: &[u8], value: &[u8]) -> nix::Result<()> {
     let name = CString::new(name).map_err(|_| Errno::EINVAL)?;
-    // SAFETY: name and value outlive the call; the length is the value's.
+    // SAFETY: `name` and `value` outlive the call, and the length passed is that of `value`.
     let done = unsafe { libc::fsetxattr(file.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
     match Errno::result(done) {
         Ok(_) | Err(Errno::ENOTSUP | Errno::EPERM) => Ok(()),
@@ -74,7 +74,7 @@ pub fn write(file: BorrowedFd<'_>, name: &[u8], value: &[u8]) -> nix::Result<()>
     }
 }
 
-/// A user or group as it is inside.
+/// Maps a host user or group id to the container's. An id outside the range becomes [`OVERFLOW_ID`].
 pub fn container_id(host_id: u32, ids: Option<IdMap>) -> u32 {
     match ids {
         None => host_id,
@@ -94,7 +94,7 @@ fn list_names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
     Ok(list.split(|b| *b == 0).filter(|name| !name.is_empty()).map(<[u8]>::to_vec).collect())
 }
 
-/// None when it went meanwhile.
+/// Reads an attribute's value. Returns `None` if the attribute was removed after it was listed.
 fn read_value(file: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let name = CString::new(name).map_err(io::Error::other)?;
     let mut value = vec![0u8; MAX_XATTR_BYTES];
@@ -116,7 +116,7 @@ fn map_to_container(name: &[u8], value: Vec<u8>, ids: Option<IdMap>) -> Vec<u8> 
     }
 }
 
-/// An attribute of a file for a container whose root is `first` outside.
+/// Maps the ids in an attribute's value to host ids, for a container whose root user has the host id `first`.
 pub fn map_to_host(name: &[u8], value: &[u8], first: u32) -> Vec<u8> {
     if first == 0 {
         return value.to_vec();
@@ -127,7 +127,8 @@ pub fn map_to_host(name: &[u8], value: &[u8], first: u32) -> Vec<u8> {
     if ACL_NAMES.contains(&name) { map_acl(value.to_vec(), |inside| first.saturating_add(inside)) } else { value.to_vec() }
 }
 
-/// Plain capabilities as root in a user namespace gives them: only there they count.
+/// Converts plain file capabilities (revision 2) to namespaced ones (revision 3), which apply only in the user namespace whose
+/// root is `root`.
 fn namespace_capability(value: &[u8], root: u32) -> Vec<u8> {
     match value.first_chunk().map(|magic| u32::from_le_bytes(*magic)) {
         Some(magic) if magic & REVISION_MASK == REVISION_2 && value.len() == SIZE_2 => {
@@ -139,13 +140,14 @@ fn namespace_capability(value: &[u8], root: u32) -> Vec<u8> {
     }
 }
 
-/// Revisions of file capabilities, and how long the second is (capability.h, `vfs_cap_data`).
+/// The mask and values of the revision field of file capabilities, and the size of revision 2 (`vfs_cap_data` in capability.h).
 const REVISION_MASK: u32 = 0xff00_0000;
 const REVISION_2: u32 = 0x0200_0000;
 const REVISION_3: u32 = 0x0300_0000;
 const SIZE_2: usize = 20;
 
-/// Capabilities given by root in a user namespace name that root (revision 3); for root inside they are plain (revision 2).
+/// Converts namespaced file capabilities (revision 3) to plain ones (revision 2) if they belong to the container's root user.
+/// Other values are unchanged.
 fn plain_capability(value: Vec<u8>, ids: IdMap) -> Vec<u8> {
     let number = |at: usize| value.get(at..at + 4).and_then(|b| b.try_into().ok()).map(u32::from_le_bytes);
     match (number(0), number(SIZE_2)) {
@@ -157,7 +159,8 @@ fn plain_capability(value: Vec<u8>, ids: IdMap) -> Vec<u8> {
     }
 }
 
-/// Entries of eight bytes behind a head of four: tag, permissions, and whose (posix_acl_xattr.h).
+/// Maps the user and group ids in an ACL. The value is a 4-byte header followed by 8-byte entries of tag, permissions and id
+/// (posix_acl_xattr.h).
 fn map_acl(mut value: Vec<u8>, map_id: impl Fn(u32) -> u32) -> Vec<u8> {
     const USER: u16 = 0x02;
     const GROUP: u16 = 0x08;

@@ -1,4 +1,5 @@
-//! File content as blocks of a fixed size. Databases and logs change in place or at the end, so no rolling hash is needed.
+//! Hashes and writes file content in fixed-size blocks. Databases and logs change in place or at the end, so no rolling hash is
+//! needed.
 
 use nix::{
     errno::Errno,
@@ -6,26 +7,27 @@ use nix::{
 };
 use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt as _, thread};
 
-/// Bytes of a block.
+/// The size of a block, in bytes.
 pub const BLOCK: u64 = 64 << 10;
-/// Bytes of the smallest hole.
+/// The size of the smallest hole in a sparse file, in bytes.
 const PAGE: usize = 4 << 10;
-/// Blocks that a thread reads at a time.
+/// The number of blocks that a thread reads at a time.
 const BATCH: usize = 64;
-/// Threads that hash one file. A changed file is read whole in the last round, while its writer is down.
+/// The number of threads that hash one file. Speed matters because the last round reads each changed file in full while its
+/// writer is stopped.
 const THREADS: usize = 4;
 
 pub static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
 
 /// The first half of a block's BLAKE3 hash.
 pub type Hash = [u8; 16];
-/// The blocks of a file that are not all zeros, by number.
+/// The hashes of a file's non-zero blocks, by block number.
 pub type Hashes = BTreeMap<u64, Hash>;
 
 pub struct Block {
     pub number: u64,
     pub hash: Hash,
-    /// The content, if it differs from the known one.
+    /// The block's content, if its hash differs from the known one.
     pub changed: Option<Vec<u8>>,
 }
 
@@ -53,7 +55,7 @@ fn read(file: &File, size: u64, known: &Hashes, numbers: &[u64]) -> io::Result<V
     for &number in numbers {
         let content = &mut buffer[..BLOCK.min(size - number * BLOCK) as usize];
         match file.read_exact_at(content, number * BLOCK) {
-            // The file was truncated meanwhile. The next round sees that.
+            // The file was truncated during the scan. The next round detects that.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
             other => other?,
         }
@@ -70,7 +72,7 @@ fn is_zero(content: &[u8]) -> bool {
     ZEROS.starts_with(content)
 }
 
-/// Writes a block. Pages of zeros become holes where the file system has them.
+/// Writes a block. Pages of zeros become holes if the file system supports them.
 pub fn write(file: &File, offset: u64, content: &[u8]) -> io::Result<()> {
     if !content.chunks(PAGE).any(is_zero) {
         return file.write_all_at(content, offset);

@@ -1,5 +1,5 @@
-//! Directory entries and their metadata. Entries are reached through their open directory, so paths have no length limit and a
-//! directory that is swapped for a symbolic link leads nowhere else.
+//! Directory entries and their metadata. Entries are accessed through their open parent directory, so paths have no length limit,
+//! and replacing a directory with a symbolic link cannot redirect an access.
 
 use nix::{
     fcntl::AT_FDCWD,
@@ -24,9 +24,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Deepest nesting of directories. Each level holds a file descriptor and some stack.
+/// The maximum directory depth. Each level holds a file descriptor and some stack.
 const DEPTH_MAX: usize = 256;
-/// Names of a path in an error.
+/// The maximum number of path components shown in an error.
 const NAMES_SHOWN: usize = 12;
 
 /// One component of a path, in any encoding.
@@ -36,7 +36,7 @@ pub type FileName = Vec<u8>;
 pub struct Directory(pub File);
 
 impl Directory {
-    /// Opens a directory that has `depth` others above it in its tree.
+    /// Opens a directory at the given depth in its tree. Fails if it is too deep or is a symbolic link.
     pub fn open(path: &Path, depth: usize) -> io::Result<Self> {
         if depth > DEPTH_MAX {
             return Err(io::Error::other(format!("more than {DEPTH_MAX} directories deep")));
@@ -44,7 +44,8 @@ impl Directory {
         File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path).map(Self)
     }
 
-    /// The path of an entry, valid while this is open.
+    /// Returns a path to the entry `name`, which is valid while this directory is open. Rejects names that would escape the
+    /// directory.
     pub fn entry_path(&self, name: &[u8]) -> io::Result<PathBuf> {
         if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a name leads out of its directory"));
@@ -70,7 +71,7 @@ pub fn open_file(path: &Path, write: bool) -> io::Result<File> {
     File::options().read(true).write(write).open(proc_fd_path(&handle))
 }
 
-/// None if the entry was removed, or replaced by one of another type, since it was listed.
+/// Converts the error to `None` if the entry was removed, or replaced by one of another type, after it was listed.
 pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP)) => Ok(None),
@@ -78,7 +79,7 @@ pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Adds a path to an error. Of a deep one only the first names are shown.
+/// Prefixes an error with a path. Only the first components of a deep path are shown.
 pub fn error_with_path<'a>(path: impl IntoIterator<Item = &'a FileName>, error: &io::Error) -> io::Error {
     let mut names = path.into_iter().map(|name| OsStr::from_bytes(name));
     let mut path: PathBuf = names.by_ref().take(NAMES_SHOWN).collect();
@@ -86,10 +87,10 @@ pub fn error_with_path<'a>(path: impl IntoIterator<Item = &'a FileName>, error: 
     io::Error::new(error.kind(), format!("{path:?}: {error}"))
 }
 
-/// What is kept of an entry beside its content. Owners are numbers, and are not translated.
+/// The metadata that is copied with an entry. Owners are numeric ids, and are not mapped.
 #[derive(Serialize, Deserialize)]
 pub struct Meta {
-    /// Type and permissions.
+    /// The file type and permission bits (`st_mode`).
     pub mode: u32,
     owner: (u32, u32),
     modified: (i64, i64),
@@ -105,21 +106,22 @@ impl Meta {
         Ok(Self { mode: stat.mode(), owner: (stat.uid(), stat.gid()), modified: (stat.mtime(), stat.mtime_nsec()), attributes })
     }
 
-    /// The same facts, whatever order the file system lists attributes in.
+    /// Returns the metadata in a form for hashing, which does not depend on the order in which the file system lists attributes.
     pub fn canonical(&self) -> impl Serialize {
         (self.mode, self.owner, self.modified, self.attributes.iter().collect::<BTreeSet<_>>())
     }
 
-    /// Whether restic would lose something: it keeps times as nanoseconds in 64 bits, and names of attributes as UTF-8.
+    /// Whether restic would lose part of this metadata. restic stores times as 64-bit nanoseconds, and attribute names as UTF-8.
     pub fn is_unusual(&self) -> bool {
         self.modified.0.unsigned_abs() >= i64::MAX.unsigned_abs() / 1_000_000_000
             || self.attributes.iter().any(|(name, _)| str::from_utf8(name).is_err())
     }
 
-    /// The owner is set first, because that clears capabilities and the set-user-ID bit.
+    /// Applies the metadata to the entry at `path`. The owner is set first, because changing it clears capabilities and the
+    /// set-user-ID bit.
     pub fn apply(&self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.owner.0), Some(self.owner.1))?;
-        // This includes ACLs that a new entry has inherited from its directory.
+        // Remove all existing attributes, including ACLs that a new entry has inherited from its directory.
         attribute_names(path)?.iter().try_for_each(|name| xattr::remove(path, name))?;
         for (name, value) in &self.attributes {
             let name = OsStr::from_bytes(name);
@@ -141,7 +143,8 @@ fn attribute_names(path: &Path) -> io::Result<Vec<OsString>> {
     }
 }
 
-/// Security labels, XFS's second names for ACLs, and an overlay's references to lower inodes are valid on one machine only.
+/// Whether an extended attribute can be copied to another machine. Security labels, XFS's aliases for ACLs, and overlayfs's
+/// references to lower inodes cannot.
 fn is_portable(name: &[u8]) -> bool {
     const PORTABLE_PREFIXES: [&str; 4] = ["user.", "trusted.", "system.posix_acl_", "security.capability"];
     match name.strip_prefix(b"trusted.overlay.") {

@@ -1,33 +1,34 @@
-//! The wire format: a byte for the kind, a 32-bit length, and the payload. A relay has to understand only [`Signal`]s.
+//! The wire format. A frame is one byte for its kind, a 32-bit length, and the payload. A relay needs to parse only [`Signal`]
+//! frames.
 
 use crate::entry::{FileName, Meta};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io::{self, Read, Write};
 
-/// Bytes of a frame's head.
+/// The size of a frame's header, in bytes.
 pub const HEADER_BYTES: usize = 5;
-/// Longest payload in bytes. The largest frames hold all extended attributes of a file.
+/// The maximum size of a payload, in bytes. The largest frames hold all extended attributes of a file.
 const PAYLOAD_MAX: usize = 16 << 20;
 
 const SIGNAL: u8 = 0;
 const MESSAGE: u8 = 1;
 const DATA: u8 = 2;
 
-/// Controls a session.
+/// A control message of a sync session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Signal {
-    /// Asks the sender for a round.
+    /// Requests a round from the sender.
     Round { last: bool },
     /// The sender has compared `done` of about `total` bytes in this round.
     Progress { done: u64, total: u64 },
-    /// Ends an inventory or a round. The receiver repeats it when the round is on disk.
+    /// Ends an inventory or a round. The receiver echoes it once the round is on disk.
     End { last: bool },
     /// Ends the session with an error.
     Failed(String),
 }
 
 impl Signal {
-    /// Writes it and flushes the stream.
+    /// Writes the signal as a frame and flushes the stream.
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         write(to, SIGNAL, &[&serde_json::to_vec(self)?])?;
         to.flush()
@@ -41,29 +42,29 @@ impl Signal {
         }
     }
 
-    /// The signal in a frame, if it is one.
+    /// Parses a frame as a signal. Returns `None` for other kinds of frame.
     pub fn from_frame(head: [u8; HEADER_BYTES], payload: &[u8]) -> io::Result<Option<Self>> {
         Ok((head[0] == SIGNAL).then(|| serde_json::from_slice(payload)).transpose()?)
     }
 }
 
-/// The length of the payload that follows a head.
+/// Returns the payload length in a frame's header. Fails if it exceeds the maximum.
 pub fn payload_length([_, length @ ..]: [u8; HEADER_BYTES]) -> io::Result<usize> {
     Some(u32::from_be_bytes(length) as usize).filter(|length| *length <= PAYLOAD_MAX).ok_or_else(unexpected)
 }
 
-/// A change in the receiver's current directory. Outside any directory, names are the labels of trees.
+/// A change that the receiver applies in its current directory. At the top level, names are the labels of trees.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// Goes into a directory, which is created if it is missing.
+    /// Enters a directory, which is created if it is missing.
     Enter(FileName),
-    /// Sets the metadata of the current directory and goes up.
+    /// Sets the metadata of the current directory and returns to its parent.
     Leave(Meta),
     /// Removes an entry and everything in it.
     Remove(FileName),
     /// Opens or creates a file. Its changed blocks follow.
     Open { name: FileName, size: u64 },
-    /// A block of the open file is all zeros now.
+    /// Zeroes the block with this number in the open file.
     Clear(u64),
     /// Sets the metadata of the open file and closes it.
     Close(Meta),
@@ -71,7 +72,7 @@ pub(crate) enum Change {
     Symlink { name: FileName, to: Vec<u8>, meta: Meta },
     /// Creates a device, a FIFO or a socket.
     Special { name: FileName, device: u64, meta: Meta },
-    /// Creates a hard link. The path begins with the tree's label.
+    /// Creates a hard link to `to`, a path whose first component is the tree's label.
     Link { name: FileName, to: Vec<FileName> },
 }
 

@@ -1,4 +1,5 @@
-//! What the receiver has: listed by the receiver when a session begins, and kept up to date by the sender.
+//! The inventory of the receiver's files. The receiver lists them when a session starts, and the sender then keeps the list up to
+//! date.
 
 use crate::{
     Trees,
@@ -17,9 +18,9 @@ use std::{
 
 pub type Entries = BTreeMap<FileName, Node>;
 
-/// An entry of the receiver.
+/// A file or directory that the receiver has.
 pub struct Node {
-    /// The source entry that it equals. None: that is not known.
+    /// The stamp of the source entry that this entry is known to equal, if any.
     pub stamp: Option<Stamp>,
     /// Identifies the receiver's inode. Hard links share it.
     pub serial: u64,
@@ -28,18 +29,20 @@ pub struct Node {
 
 pub enum Content {
     Directory(Entries),
-    /// Only one name of an inode has this, so writing to it never changes another `File`.
+    /// A regular file with its block hashes. Only one hard link of an inode is a `File`, so writing to it never changes another
+    /// `File`.
     File(Hashes),
-    /// A further name of an inode.
+    /// An additional hard link to an inode.
     Link,
-    /// Anything else. It is replaced when it changes.
+    /// Any other entry. The whole entry is replaced when it changes.
     Other,
 }
 
-/// Changes whenever an entry does. Programs can set the modification time, but not the change time.
+/// A fingerprint that changes whenever an entry does. It uses the change time (ctime), which programs cannot set, unlike the
+/// modification time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
-    /// Without the device, which is another in each btrfs snapshot.
+    /// The inode number. The device number is omitted, because it differs in each btrfs snapshot.
     inode: u64,
     size: u64,
     changed: (i64, i64),
@@ -53,16 +56,16 @@ impl Stamp {
 
 #[derive(Serialize, Deserialize)]
 enum Item {
-    /// The items of a directory follow.
+    /// Starts a directory, whose items follow.
     Enter,
-    /// Ends them, and names the directory.
+    /// Ends the directory that the last unmatched `Enter` started, and gives its name.
     Directory(FileName),
-    /// The hashes of its blocks came before.
+    /// A regular file. The preceding data frames hold the hashes of its blocks.
     File(FileName),
     Other(FileName),
 }
 
-/// Lists the trees.
+/// Writes the inventory of the receiver's trees to a stream.
 pub fn write(trees: &Trees, to: &mut dyn Write) -> io::Result<()> {
     let mut lister = Lister { to, inodes: HashSet::new() };
     trees.iter().try_for_each(|(label, path)| lister.list(label.clone().into_bytes(), path, 0))?;
@@ -93,7 +96,7 @@ impl Lister<'_> {
     }
 }
 
-/// Reads such a list. Also returns the last serial number that it has used.
+/// Reads an inventory from a stream. Also returns the last serial number that was assigned to its entries.
 pub fn read(from: &mut dyn Read) -> io::Result<(Entries, u64)> {
     let (mut above, mut entries, mut hashes, mut serial) = (Vec::new(), Entries::new(), Hashes::new(), 0);
     loop {

@@ -1,10 +1,11 @@
-//! Incremental copies of directory trees over a byte stream. It knows nothing of containers, volumes or networks.
+//! Incremental copies of directory trees over a byte stream. This crate is independent of containers, volumes and networks.
 //!
-//! A session begins with the [`Receiver`]'s inventory, so an interrupted copy resumes without any saved state. The [`Sender`] then
-//! sends any number of rounds. Each carries the blocks and entries that changed since the one before.
+//! A session starts with the [`Receiver`] listing the files that it has (its inventory), so an interrupted copy resumes without
+//! any saved state. The [`Sender`] then sends any number of rounds. Each round carries the blocks and entries that changed since
+//! the previous one.
 //!
-//! *Invariant:* after a round during which the source did not change, the copy equals it and is on disk, whatever happened during
-//! earlier rounds. Neither side follows a symbolic link inside a tree.
+//! *Invariant:* after a round during which the source did not change, the copy equals the source and is on disk, whatever
+//! happened during earlier rounds. Neither side follows a symbolic link inside a tree.
 
 mod blocks;
 mod entry;
@@ -23,5 +24,5 @@ pub use manifest::Manifest;
 pub use receive::Receiver;
 pub use send::Sender;
 
-/// The directories or files of a session, by labels that both sides agree on. A path need not exist.
+/// The directories or files that a session copies, keyed by labels that both sides agree on. A path need not exist.
 pub type Trees = std::collections::BTreeMap<String, std::path::PathBuf>;

@@ -1,4 +1,4 @@
-//! A session whose two sides are on one machine. Files become reflinks where the file system has them.
+//! A sync session whose source and target are on the same machine. Files are copied as reflinks if the file system supports them.
 
 use crate::{Receiver, Sender, Trees};
 use std::{
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Makes one tree follow another. After an error the session is over.
+/// An incremental copy of one local tree to another. It cannot be used again after an error.
 pub struct LocalCopy {
     from: PathBuf,
     sender: Sender,
@@ -14,20 +14,20 @@ pub struct LocalCopy {
 }
 
 impl LocalCopy {
-    /// Lists what the target has already.
+    /// Starts a session by listing the files that the target already has.
     pub fn new(from: &Path, to: &Path) -> io::Result<Self> {
         let (tree, mut inventory) = (|path: &Path| Trees::from([(".".to_owned(), path.to_owned())]), Vec::new());
         let receiver = Receiver::new(tree(to), &mut inventory)?;
         Ok(Self { from: from.to_owned(), sender: Sender::without_estimate(tree(from), &mut inventory.as_slice())?, receiver })
     }
 
-    /// Copies what has changed. A missing source is an error, and leaves the target as it is.
+    /// Copies everything that has changed since the last round. A missing source is an error, and leaves the target unchanged.
     pub fn round(&mut self) -> io::Result<()> {
         self.from.metadata()?;
         self.sender.walk(&mut self.receiver, false)
     }
 
-    /// Waits until the rounds so far are on disk.
+    /// Waits until all completed rounds are on disk.
     pub fn flush(&mut self) -> io::Result<()> {
         self.receiver.flush()
     }

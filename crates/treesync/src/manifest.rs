@@ -1,4 +1,4 @@
-//! Checks and completes a copy that another program has made, of a tree that nobody uses.
+//! Verifies and repairs a copy of a directory tree that another program, such as restic, has made. The tree must not be in use.
 
 use crate::{
     blocks::{self, BLOCK, Hashes},
@@ -21,9 +21,9 @@ use std::{
 /// A digest of a tree, and the entries that archivers tend to lose. Backups store it, so the digest's input must not change.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
-    /// BLAKE3 hash of all names, content, hard links and metadata.
+    /// The BLAKE3 hash of all names, content, hard links and metadata.
     pub digest: Vec<u8>,
-    /// Bytes of all files, holes included.
+    /// The total size of all files in bytes, including holes.
     pub bytes: u64,
     fragile: Vec<(Vec<FileName>, Meta, Fragile)>,
 }
@@ -34,21 +34,21 @@ enum Fragile {
     Symlink(Vec<u8>),
     /// A device, FIFO or socket.
     Special(u64),
-    /// A further name of something that is no regular file.
+    /// An additional hard link to an entry that is not a regular file.
     Link(Vec<FileName>),
-    /// Something whole but for its metadata.
+    /// An entry of which an archiver would lose only metadata.
     Meta,
 }
 
 impl Manifest {
-    /// Reads a directory or file.
+    /// Computes the manifest of a directory tree or a single file.
     pub fn from_path(top: &Path) -> io::Result<Self> {
         let mut walk = Walk::default();
         walk.visit(top).map_err(|error| error_with_path(&walk.path, &error))?;
         Ok(Self { digest: walk.hash.finalize().as_bytes().to_vec(), ..walk.manifest })
     }
 
-    /// Makes the fragile entries of a copy anew.
+    /// Recreates, in the copy at `top`, the entries and metadata that archivers tend to lose.
     pub fn repair(&self, top: &Path) -> io::Result<()> {
         self.fragile
             .iter()
@@ -61,7 +61,7 @@ struct Walk {
     manifest: Manifest,
     hash: blake3::Hasher,
     path: Vec<FileName>,
-    /// The first path of each inode that has several.
+    /// The first path of each inode that has several hard links.
     links: HashMap<u64, Vec<FileName>>,
 }
 
@@ -115,7 +115,8 @@ impl Walk {
     }
 }
 
-/// An entry's path, and the open directory that keeps it valid. No link is followed.
+/// Resolves path components below `top` without following symbolic links. Returns the open parent directory, and a path that is
+/// valid while it stays open.
 fn resolve_entry(top: &Path, names: &[FileName]) -> io::Result<(Directory, PathBuf)> {
     let (name, above) = names.split_last().ok_or(io::ErrorKind::InvalidData)?;
     let parent =

@@ -1,4 +1,4 @@
-//! The receiving side: applies changes to trees that nobody else uses meanwhile.
+//! The receiving side of a sync session. It applies changes to trees that no other process may use during the session.
 
 use crate::{
     Trees,
@@ -24,25 +24,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Up to so many changed entries are flushed one by one. Flushing the file system also waits for what other programs wrote.
+/// Up to this many changed entries are flushed individually. Beyond that the whole file system is flushed, which also waits for
+/// other programs' writes.
 const MAX_FILES_TO_FSYNC: usize = 64;
-/// A copy leaves this part of a disk free for the programs that use it, but no more than [`RESERVE_MAX`] bytes.
+/// A copy leaves one twentieth of the disk free for other programs, but no more than [`RESERVE_MAX`] bytes.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-/// The receiving side of a session. After an error the session is over.
+/// The receiving side of a sync session. It cannot be used again after an error.
 pub struct Receiver {
     trees: Trees,
     /// The directories that were entered, outermost first.
     directories: Vec<(FileName, Directory)>,
     /// The open file and its size.
     file: Option<(FileName, File, u64)>,
-    /// What this round has changed. None: the whole file system has to be flushed.
+    /// The entries changed in this round, to be flushed individually. `None` means that the whole file system must be flushed.
     changed: Option<Vec<File>>,
 }
 
 impl Receiver {
-    /// Creates the directories above the trees, and writes the inventory.
+    /// Creates the parent directories of the trees, and writes the inventory of their contents to `to`.
     pub fn new(trees: Trees, to: &mut dyn Write) -> io::Result<Self> {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
@@ -165,7 +166,7 @@ impl Sink for Receiver {
             return Ok(true);
         }
         let error = io::Error::last_os_error();
-        // These are refusals that have changed nothing.
+        // These errors mean that a reflink is not possible here. The file is unchanged.
         if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EXDEV | libc::EINVAL | libc::ENOTTY)) {
             Ok(false)
         } else {

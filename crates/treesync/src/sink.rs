@@ -1,4 +1,4 @@
-//! Where a sender's changes go: into a stream, or straight to a receiver on the same machine.
+//! The destination of a sender's changes: a byte stream, or a receiver in the same process.
 
 use crate::frame::{self, Change, Signal};
 use std::{
@@ -15,7 +15,7 @@ pub(crate) trait Sink {
         Ok(())
     }
 
-    /// Makes the open file a reflink of this one. Returns false if it cannot.
+    /// Turns the receiver's open file into a reflink of the given file. Returns `false` if that is not possible.
     fn reflink(&mut self, _: &File) -> io::Result<bool> {
         Ok(false)
     }

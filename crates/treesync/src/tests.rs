@@ -1,4 +1,4 @@
-//! Sessions between two temporary directories.
+//! Tests of sync sessions between two temporary directories.
 
 use crate::{
     Receiver, Sender, Trees,
@@ -24,7 +24,7 @@ struct Session {
 }
 
 impl Session {
-    /// From `a` to `b` in a directory.
+    /// Starts a session that copies `top/a` to `top/b`.
     fn new(top: &Path) -> Self {
         let trees = |name| Trees::from([("tree".to_owned(), top.join(name))]);
         fs::create_dir_all(top.join("a")).unwrap();
@@ -33,7 +33,7 @@ impl Session {
         Self { sender: Sender::new(trees("a"), &mut &inventory[..]).unwrap(), receiver }
     }
 
-    /// Delivers a percentage of a round. Returns the round's length in whole blocks.
+    /// Runs a round, but delivers only the first `percent` of its bytes. Returns the full round's size in whole blocks.
     fn round(&mut self, percent: usize) -> u64 {
         let mut stream = Vec::new();
         self.sender.round(&mut stream, false).unwrap();
@@ -45,7 +45,7 @@ impl Session {
     }
 }
 
-/// Metadata and content by path.
+/// Returns the metadata and content of every entry in a tree, by path.
 fn describe(top: &Path) -> BTreeMap<PathBuf, (String, Vec<u8>)> {
     let (mut all, mut first, mut open) = (BTreeMap::new(), HashMap::new(), vec![PathBuf::new()]);
     while let Some(name) = open.pop() {
@@ -67,12 +67,12 @@ fn assert_equal(top: &Path) {
     assert!(describe(&top.join("a")) == describe(&top.join("b")), "the trees differ");
 }
 
-/// In memory, so that rounds do not wait for a disk.
+/// Creates a temporary directory in memory, so that rounds do not wait for a disk.
 fn memory_tempdir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap()
 }
 
-/// One of the things that programs do. Many fail, as on a name of the wrong type.
+/// Applies one of several file operations to the source tree. Many calls fail, for example when the entry has the wrong type.
 fn mutate_tree(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
     let [one, other] = [one, other].map(|index| top.join(["a/x", "a/y", "a/z", "a/x/x", "a/y/x"][index]));
     let open = || File::options().write(true).create(true).truncate(false).open(&one);
@@ -144,13 +144,13 @@ fn changes_that_keep_size_and_modification_time_are_found() {
     let mut session = Session::new(top.path());
     let [mapped, backdated] = ["a/mapped", "a/backdated"].map(|name| File::create_new(top.path().join(name)).unwrap());
     mapped.set_len(1).unwrap();
-    // SAFETY: a new mapping of an open file.
+    // SAFETY: this creates a new mapping of an open file, and affects no existing memory.
     let page = unsafe { libc::mmap(std::ptr::null_mut(), 1, libc::PROT_WRITE, libc::MAP_SHARED, mapped.as_raw_fd(), 0) };
     assert_ne!(page, libc::MAP_FAILED);
     session.round(100);
-    // Recent changes are read again anyway, so the first one has to age.
+    // Recently changed files are always read again, so wait until the first change is no longer recent.
     for (byte, seconds) in [(1, 2), (2, 0)] {
-        // SAFETY: the mapping has one byte.
+        // SAFETY: the mapping is writable and one byte long.
         unsafe { page.cast::<u8>().write_volatile(byte) };
         backdated.write_all_at(&[byte], 0).unwrap();
         backdated.set_modified(std::time::UNIX_EPOCH).unwrap();

@@ -1,7 +1,8 @@
-//! The one word a person carries from a manager to a server that is to join.
+//! Join tokens: the string that a user copies from a manager to a new server.
 //!
-//! `roost-1-` and base32 of: address family (4 or 6), address, port, length and bytes of the authority's fingerprint, secret,
-//! and the first four bytes of the SHA-256 of all that, so that a damaged token is told from a refused one.
+//! A token is `roost-1-` followed by the base32 of: the address family (4 or 6), address, port, length and bytes of the CA's
+//! fingerprint, secret, and a checksum. The checksum is the first four bytes of the SHA-256 of the rest, and distinguishes a
+//! damaged token from a rejected one.
 
 use api::{Error, Result};
 use base::env;
@@ -15,23 +16,24 @@ use std::{
 const PREFIX: &str = "roost-1-";
 const CHECKSUM_LEN: usize = 4;
 const FINGERPRINT_LEN: usize = 32;
-/// Longest token text read; a real one has about 130 characters.
+/// The maximum length of a token's text. A real one has about 130 characters.
 const TEXT_MAX: usize = 1024;
-/// RFC 4648, section 6, in lower case: no two signs look alike, and the whole is one word to a terminal.
+/// The base32 alphabet of RFC 4648, section 6, in lower case. No two characters look alike, and a terminal selects the encoded
+/// text as one word.
 const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
-/// Where to join, whom to trust there, and the secret that is accepted.
+/// A join token: the manager's address, the CA to trust, and the secret that authorises the join.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// The manager's API.
+    /// The address of the manager's API.
     pub address: SocketAddr,
     /// SHA-256 of the authority's certificate, hex: [`crate::identity::Authority::fingerprint`].
     pub authority: String,
-    /// What the manager knows the token by; it keeps only a hash.
+    /// The secret that authorises the join. The manager stores only its hash.
     pub secret: String,
 }
 
-/// A fresh secret for a token: 160 random bits, base32.
+/// Generates a token secret: 160 random bits in base32.
 pub fn secret() -> String {
     encode(&env::random_bytes::<20>())
 }

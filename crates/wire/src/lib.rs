@@ -1,8 +1,8 @@
-//! How the parts of a cluster speak with each other: mTLS identity, join tokens, client and server plumbing over Unix
-//! sockets and TCP, NDJSON watches, `exec` streams, and heartbeats.
+//! Communication between the parts of a cluster: mTLS identity, join tokens, HTTP clients and servers over Unix sockets and TCP,
+//! NDJSON watches, `exec` streams and heartbeats. The crate also has the code for site certificates and for encrypting secrets.
 //!
-//! *Invariant:* nothing here knows what a request means. Every queue, wait and message has a named limit, and every error
-//! is an [`api::Error`] that a person can read.
+//! *Invariant:* nothing here interprets the content of a request. Every queue, wait and message has a named limit, and every
+//! error is an [`api::Error`] that is fit to show to the user.
 
 pub mod certificates;
 pub mod client;

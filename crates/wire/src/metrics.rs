@@ -1,4 +1,5 @@
-//! The answer to one scrape. It is made anew each time and has no timestamps, so Prometheus drops a series as soon as its subject is gone.
+//! Builds the response to one Prometheus scrape. It is rebuilt each time and has no timestamps, so Prometheus drops a series as
+//! soon as its object is gone.
 
 use crate::server::ApiError;
 use axum::response::{IntoResponse, Response};
@@ -15,7 +16,7 @@ pub const CONTENT_TYPE: [(http::HeaderName, &str); 1] = [(http::header::CONTENT_
 type Labels = Vec<(&'static str, String)>;
 type Families<M> = HashMap<&'static str, Family<Labels, M>>;
 
-/// Metrics that are being collected.
+/// The metrics that are collected for one scrape.
 #[derive(Default)]
 pub struct Page {
     registry: Registry,
@@ -23,19 +24,19 @@ pub struct Page {
     counters: Families<Counter<f64, AtomicU64>>,
 }
 
-/// The series of one subject, which share their labels.
+/// A writer for the series of one object, which share their labels.
 pub struct LabelledSeries<'a> {
     page: &'a mut Page,
     labels: Labels,
 }
 
 impl Page {
-    /// Begins the series with these labels.
+    /// Returns a writer for series with these labels.
     pub fn with_labels(&mut self, labels: &[(&'static str, &str)]) -> LabelledSeries<'_> {
         LabelledSeries { page: self, labels: labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect() }
     }
 
-    /// Adds a metric that is kept between scrapes.
+    /// Adds a metric that persists between scrapes.
     pub fn add_persistent(&mut self, name: &str, help: &str, metric: impl Metric) {
         register(&mut self.registry, name, help, metric);
     }
@@ -48,7 +49,7 @@ impl LabelledSeries<'_> {
         gauges.entry(name).or_insert_with(|| register_new(registry, name, help)).get_or_create(&self.labels).set(value.into());
     }
 
-    /// Adds a value that only grows. Its name ends in `_total`.
+    /// Adds a value that only increases. `name` must end in `_total`.
     pub fn counter(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
         let Page { registry, counters, .. } = self.page;
         counters
@@ -65,12 +66,12 @@ fn register_new<M: Metric + Clone + Default>(registry: &mut Registry, name: &str
     metric
 }
 
-/// The library appends `_total` to counters itself.
+/// Registers a metric without its `_total` suffix, which the library appends to counters itself.
 fn register(registry: &mut Registry, name: &str, help: &str, metric: impl Metric) {
     registry.register(name.trim_end_matches("_total"), help, metric);
 }
 
-/// A time as Prometheus has it: seconds since 1970.
+/// Converts a timestamp to seconds since the Unix epoch, the unit that Prometheus uses.
 pub fn seconds(at: api::Timestamp) -> f64 {
     at.0 as f64 / 1e3
 }
@@ -79,7 +80,7 @@ impl IntoResponse for Page {
     fn into_response(self) -> Response {
         let mut text = String::new();
         match prometheus_text::encode(&mut text, &self.registry) {
-            // A comment in this format. Scripts know by it that the answer is whole.
+            // `# EOF` is only a comment in this format. It lets scripts detect that the response is complete.
             Ok(()) => (CONTENT_TYPE, text + "# EOF\n").into_response(),
             Err(error) => ApiError(api::Error::failed(format!("metrics cannot be written: {error}"))).into_response(),
         }

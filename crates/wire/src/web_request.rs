@@ -5,24 +5,24 @@ use api::Timestamp;
 use rustls::CertificateError;
 use std::net::SocketAddr;
 
-/// A GET. Redirects are not followed, and no proxy is used. The caller limits the time.
+/// One HTTP request, which is a GET by default. Redirects are not followed, and no proxy is used. The caller must apply a
+/// timeout.
 pub struct Get<'a> {
-    /// What is asked for. Its host goes into the Host header and into the TLS handshake.
+    /// The URL to request. Its host is used in the `Host` header and in the TLS handshake.
     pub url: &'a str,
-    /// Where the connection goes, whatever DNS says about the host.
+    /// The address to connect to, instead of resolving the URL's host.
     pub address: SocketAddr,
     /// Verify the certificate against the CAs of this machine.
     pub verify: bool,
 }
 
-/// What a web server answered.
+/// A web server's response.
 pub struct WebResponse {
-    /// The status code.
     pub status: u16,
 }
 
 impl Get<'_> {
-    /// Sends the request. The error is its innermost cause, in words.
+    /// Sends the request. On failure, returns a message with the root cause.
     pub async fn send(&self) -> Result<WebResponse, String> {
         let mut url = reqwest::Url::parse(self.url).map_err(|error| error.to_string())?;
         let mut client = builder().no_proxy().redirect(reqwest::redirect::Policy::none());
@@ -36,21 +36,21 @@ impl Get<'_> {
     }
 }
 
-/// A client that says who it is.
+/// Returns a client builder with Roost's user agent, and installs the TLS crypto provider.
 pub(crate) fn builder() -> reqwest::ClientBuilder {
     // Fails only when a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder().user_agent("roost")
 }
 
-/// The innermost cause of an error: the outer ones only say that a request failed.
+/// Returns a message with the root cause of an error. The outer errors only report that a request failed.
 pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     tls::find_tls(error)
         .and_then(describe_tls_error)
         .unwrap_or_else(|| error.source().map_or_else(|| error.to_string(), root_cause))
 }
 
-/// A sentence for the failures of TLS that the library knows only by their names.
+/// Returns a readable message for the TLS errors that rustls reports only by name.
 fn describe_tls_error(error: &rustls::Error) -> Option<String> {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     Some(match error {

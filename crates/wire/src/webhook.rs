@@ -1,4 +1,4 @@
-//! Sends one message to a webhook, signed as Standard Webhooks 1.0 says. Errors never contain the URL or the answer's body.
+//! Sends one message to a webhook, signed according to Standard Webhooks 1.0. Errors never contain the URL or the response body.
 
 use crate::{encryption::Keys, web_request};
 use api::{
@@ -10,7 +10,7 @@ use http::{StatusCode, header};
 use ring::hmac;
 use std::time::Duration;
 
-/// The receiver has this long to answer. The convention recommends 15 to 30 seconds.
+/// The timeout for the receiver's response. Standard Webhooks recommends 15 to 30 seconds.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A webhook with its URL and key decrypted.
@@ -22,11 +22,11 @@ pub struct Receiver {
 /// Why a message was not accepted.
 #[derive(Debug, Default)]
 pub struct Failure {
-    /// For people.
+    /// The reason that is shown to the user.
     pub reason: String,
-    /// The status, if there was an answer.
+    /// The HTTP status, if there was a response.
     pub status: Option<StatusCode>,
-    /// The pause that the answer asked for.
+    /// The response's `Retry-After` delay.
     pub retry_after: Option<Duration>,
 }
 
@@ -51,7 +51,8 @@ impl Receiver {
         format!("v1,{}", STANDARD.encode(hmac::sign(&self.key, format!("{id}.{seconds}.{body}").as_bytes())))
     }
 
-    /// One attempt. A redirect is a failure: following it would hand the message to somebody else, or lose it in a GET.
+    /// Makes one delivery attempt. A redirect is a failure, because following it would send the message to another receiver or
+    /// lose it in a GET.
     pub async fn send(&self, id: &str, body: String) -> Result<(), Failure> {
         let seconds = base::env::now_millis() / 1000;
         let request = client()?
@@ -74,7 +75,8 @@ impl Receiver {
     }
 }
 
-/// One client for all, made at the first message: it reads the machine's certificates and keeps connections.
+/// Returns the shared HTTP client, which is created on first use. Sharing it loads the machine's CA certificates once and reuses
+/// connections.
 fn client() -> Result<&'static reqwest::Client, String> {
     static CLIENT: std::sync::OnceLock<reqwest::Client> = std::sync::OnceLock::new();
     if let Some(client) = CLIENT.get() {

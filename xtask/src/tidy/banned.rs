@@ -11,14 +11,14 @@ use syn::{
     visit::{self, Visit},
 };
 
-/// Macros, with what to do instead.
+/// The banned macros, each with advice on what to do instead.
 const BANNED_MACROS: [(&str, &str); 3] = [
     ("todo", "finish it, or leave it out"),
     ("unimplemented", "finish it, or return an error that says so"),
     ("dbg", "remove it, or use tracing"),
 ];
 
-/// Looks through all sources.
+/// Returns a finding for each banned macro outside tests, and for each ignored test that is not marked as long.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, source) in &workspace.sources {
@@ -48,7 +48,8 @@ impl Visitor<'_> {
         }
     }
 
-    /// What is handed to macros is not parsed, so `select! { … }` is looked through token by token.
+    /// Searches a macro's arguments for banned macros token by token, because `syn` does not parse the body of a call such as
+    /// `select! { … }`.
     fn check_tokens(&mut self, stream: TokenStream) {
         let tokens: Vec<_> = stream.into_iter().collect();
         for (index, token) in tokens.iter().enumerate() {

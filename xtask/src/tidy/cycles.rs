@@ -13,25 +13,25 @@ use syn::{
     visit::{self, Visit},
 };
 
-/// Most arrows of a circle that are named.
+/// The maximum number of a cycle's edges that a finding lists.
 const MAX_LISTED_EDGES: usize = 8;
-/// Longest chain of `use` that is followed from a name to its definition.
+/// The longest chain of `use` declarations that is followed from a name to its definition.
 const MAX_STEPS: usize = 8;
 
-/// Segments of a module's path below the root of its crate.
+/// The segments of a module's path, relative to its crate root.
 type ModulePath = Vec<String>;
 
-/// Finds the circles of all packages.
+/// Returns a finding for each cycle in any package.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     workspace.packages.iter().flat_map(|package| Crate::read(workspace, package).find_cycles()).collect()
 }
 
-/// A file as a module.
+/// A source file, with the names that it imports and uses.
 struct File<'a> {
     path: &'a str,
-    /// What it calls by a name of its own: the name, and what it stands for.
+    /// Maps each name that the file imports to the full path that it refers to.
     imported: BTreeMap<String, ModulePath>,
-    /// Everything of its own crate that it names.
+    /// All paths within the same crate that the file refers to.
     used: BTreeSet<ModulePath>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Crate<'a> {
         Self { files: files.collect() }
     }
 
-    /// The file that defines what a path means.
+    /// Returns the module that defines the item at `path`, following at most `steps` re-exports.
     fn definition(&self, path: &[String], steps: usize) -> Option<&ModulePath> {
         let length = (0..=path.len()).rev().find(|length| self.files.contains_key(&path[..*length]))?;
         let (module, file) = self.files.get_key_value(&path[..length])?;
@@ -138,7 +138,7 @@ fn cycles<'m>(
     components.into_iter().filter(|component| component.len() > 1).collect()
 }
 
-/// The module that a file below `src` is. None: a program of its own.
+/// Returns the module path for a file path relative to `src`, or `None` if the file is a separate binary.
 fn module_path(file: &str) -> Option<ModulePath> {
     let path = file.strip_suffix(".rs")?;
     let path = path.strip_suffix("/mod").unwrap_or(path);
@@ -161,7 +161,7 @@ fn scan_file<'a>(
     File { path, imported: walk.imported, used: walk.used }
 }
 
-/// Goes through a file, leaving out its tests.
+/// Collects the paths that a file imports and uses, skipping its tests.
 struct Visitor<'a> {
     module: ModulePath,
     is_module: &'a dyn Fn(&[String]) -> bool,
@@ -170,7 +170,8 @@ struct Visitor<'a> {
 }
 
 impl Visitor<'_> {
-    /// A path from the root of the crate. None: it leads out of it, or to something of this file.
+    /// Resolves `path` relative to the crate root. Returns `None` if it refers to another crate or to a name that is local to
+    /// this file.
     fn absolute(&self, path: &[String]) -> Option<ModulePath> {
         let (first, rest) = path.split_first()?;
         let mut base = match first.as_str() {

@@ -1,4 +1,4 @@
-//! Documents that must keep up: each dependency is argued for in `docs/dependencies.md`.
+//! Checks that `docs/dependencies.md` justifies each external dependency.
 
 use super::{
     Finding,
@@ -10,7 +10,7 @@ use toml::Value;
 
 const DOCUMENT: &str = "docs/dependencies.md";
 
-/// Compares the workspace's external dependencies with the rows of the document, both ways.
+/// Reports external dependencies without a row in the document, and rows without a dependency.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let Some(document) = &workspace.dependencies else {
         return vec![Finding::new(DOCUMENT, 1, "dependency", "is missing: it says of each dependency why it and not another")];
@@ -29,14 +29,14 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     unargued.chain(stale).collect()
 }
 
-/// Names in `[workspace.dependencies]` that are not our own.
+/// Returns the names in `[workspace.dependencies]` that are not path dependencies.
 fn external_dependencies(manifest: &toml::Table) -> BTreeSet<&str> {
     let dependencies = manifest.get("workspace").and_then(|workspace| workspace.get("dependencies")).and_then(Value::as_table);
     let outside = dependencies.into_iter().flatten().filter(|(_, value)| value.get("path").is_none());
     outside.map(|(name, _)| name.as_str()).collect()
 }
 
-/// Names in the first cell of each row, with their lines.
+/// Returns the crate names in the first cell of each table row, with their line numbers.
 fn rows(document: &str) -> Vec<(usize, String)> {
     let rows = document.lines().enumerate().filter(|(_, line)| line.starts_with('|'));
     let first = |line: &str| line.split('|').nth(1).map(backticked).unwrap_or_default();

@@ -1,29 +1,30 @@
-//! One thing that is against a rule.
+//! The type that describes one violation of a `tidy` rule.
 
 use std::fmt;
 
-/// Printed as `path:line: sentence`.
+/// One violation of a rule. It is printed as `path:line: message`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// Below the root of the workspace.
+    /// The file's path, relative to the workspace root.
     pub path: String,
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// One sentence: what is wrong, and what would be right.
+    /// One sentence that states the problem and how to fix it.
     pub message: String,
-    /// Which rule, and of what: `file-lines`, `function-lines/Store::read`. With the path, the name of the sin in the ratchet.
+    /// The rule and its subject, such as `file-lines` or `function-lines/Store::read`. Together with `path`, it identifies the
+    /// violation in the ratchet.
     pub rule: String,
-    /// How bad: lines, parameters… or 1.
+    /// The size of the violation, such as a line or parameter count. It is 1 for rules that measure nothing.
     pub size: usize,
 }
 
 impl Finding {
-    /// A sin without degrees.
+    /// Creates a finding of size 1.
     pub fn new(path: &str, line: usize, rule: impl Into<String>, message: impl Into<String>) -> Self {
         Self { path: path.to_owned(), line, message: message.into(), rule: rule.into(), size: 1 }
     }
 
-    /// How bad it is.
+    /// Sets the size of the violation.
     pub const fn with_size(mut self, size: usize) -> Self {
         self.size = size;
         self

@@ -1,8 +1,8 @@
-//! Who may import whom: the table in `ARCHITECTURE.md` against the manifests.
+//! Checks the crates' dependencies on each other against the import table in `ARCHITECTURE.md`.
 //!
-//! The table stands below the heading `## The import table` and has rows `| crate | purpose | may import |`: the crate's name
-//! in backticks in the first cell, the names it may import in backticks in the last, or `–` for none. Dependencies of tests
-//! are free.
+//! The table is below the heading `## The import table` and has rows of the form `| crate | purpose | may import |`. The first
+//! cell is the crate's name in backticks. The last cell lists the crates that it may import in backticks, or `–` for none.
+//! Dev-dependencies are not restricted.
 
 use super::{
     Finding,
@@ -14,14 +14,14 @@ use toml::{Table, Value};
 const DOCUMENT: &str = "ARCHITECTURE.md";
 const HEADING: &str = "## The import table";
 
-/// A row of the table.
+/// One row of the import table: its line number and the crates that it allows.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     line: usize,
     allowed: BTreeSet<String>,
 }
 
-/// Compares table and manifests, both ways.
+/// Reports imports that the table does not allow, and table entries for crates that do not exist.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let Some(document) = &workspace.architecture else {
         let says = format!("is missing: it has the import table, below `{HEADING}`");
@@ -39,11 +39,11 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     findings
 }
 
-/// Edges of a package that the table does not have.
+/// Returns a finding for each import of `package` that the table does not allow, or for its missing row.
 fn check_package(package: &Package, row: Option<&Row>, names: &BTreeSet<&str>) -> Vec<Finding> {
     let imports: Vec<_> = imports(&package.manifest).into_iter().filter(|(_, name)| names.contains(name.as_str())).collect();
     let Some(row) = row else {
-        // The workshop imports nothing of the house, and then needs no row.
+        // `xtask` needs no row as long as it imports no workspace crate.
         let is_exempt = package.directory == "xtask" && imports.is_empty();
         let says = format!("the crate `{}` is not in the import table of {DOCUMENT}: add a row", package.name);
         let missing = Finding::new(&package.manifest_path, 1, "import-table", says);
@@ -57,7 +57,8 @@ fn check_package(package: &Package, row: Option<&Row>, names: &BTreeSet<&str>) -
     forbidden.map(finding).collect()
 }
 
-/// Dependencies that are compiled into the package or its build script: the key in the manifest, and the package it names.
+/// Returns the dependencies that are compiled into the package or its build script, each as its manifest key and its package
+/// name.
 fn imports(manifest: &Table) -> Vec<(String, String)> {
     let platforms =
         manifest.get("target").and_then(Value::as_table).into_iter().flat_map(Table::values).filter_map(Value::as_table);
@@ -67,19 +68,19 @@ fn imports(manifest: &Table) -> Vec<(String, String)> {
     entries.map(|(key, value)| (key.clone(), value.get("package").and_then(Value::as_str).unwrap_or(key).to_owned())).collect()
 }
 
-/// The line of a manifest that sets this key; 1 if it is written in a way this does not know.
+/// Returns the number of the manifest line that sets `key`, or 1 if no line starts with that key.
 pub fn line_of(text: &str, key: &str) -> usize {
     let sets = |line: &str| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(['.', ' ', '=']));
     text.lines().position(sets).map_or(1, |index| index + 1)
 }
 
-/// Rows by crate, and what is wrong with the table itself.
+/// Parses the import table. Returns its rows by crate name, and findings for errors in the table itself.
 fn parse_table(document: &str) -> (BTreeMap<String, Row>, Vec<Finding>) {
     let (mut rows, mut findings) = (BTreeMap::new(), Vec::new());
     let mut report = |line, says: String| findings.push(Finding::new(DOCUMENT, line, "import-table", says));
     let lines = document.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
     let section = lines.skip_while(|(_, line)| *line != HEADING).skip(1).take_while(|(_, line)| !line.starts_with("## "));
-    // The first two are the header and the ruler.
+    // Skip the header row and the separator row.
     for (line, text) in section.filter(|(_, line)| line.starts_with('|')).skip(2) {
         match parse_row(line, text) {
             Ok((name, row)) => {
@@ -112,7 +113,7 @@ fn parse_row(line: usize, text: &str) -> Result<(String, Row), String> {
     Ok((name.clone(), Row { line, allowed }))
 }
 
-/// What stands in backticks.
+/// Returns the parts of `text` that are enclosed in backticks.
 pub fn backticked(text: &str) -> Vec<String> {
     text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! Every crate that we build, however indirectly, comes from the registry and has a licence that `deny.toml` allows.
+//! Checks that every direct and indirect dependency comes from the registry and has a licence that `deny.toml` allows.
 
 use super::{FileError, Finding, Result};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use std::{env, fs, path::Path, process::Command};
 
 const RULES: &str = "deny.toml";
 
-/// Asks cargo for the crates. A workspace without `deny.toml` has no such rules.
+/// Checks every crate that `cargo metadata` lists. A workspace without `deny.toml` is not checked.
 pub fn check(root: &Path) -> Result<Vec<Finding>> {
     let path = root.join(RULES);
     if !path.exists() {
@@ -21,7 +21,7 @@ pub fn check(root: &Path) -> Result<Vec<Finding>> {
     Ok(metadata["packages"].as_array().into_iter().flatten().filter_map(|package| check_package(package, &allowed)).collect())
 }
 
-/// Only crates of this platform: cargo would download the others.
+/// Runs `cargo metadata` for the host platform only, because cargo would otherwise download the crates of other platforms.
 fn metadata(root: &Path) -> std::result::Result<Value, String> {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["metadata", "--format-version=1", &format!("--filter-platform={}-unknown-linux-gnu", env::consts::ARCH)]);
@@ -30,20 +30,20 @@ fn metadata(root: &Path) -> std::result::Result<Value, String> {
 }
 
 fn check_package(package: &Value, allowed: &[&str]) -> Option<Finding> {
-    // Our own crates have no source.
+    // Workspace crates have no `source`, so they are skipped.
     let (name, source) = (package["name"].as_str()?, package["source"].as_str()?);
     let says = match package["license"].as_str() {
         _ if !source.starts_with("registry+") => format!("`{name}` comes from {source}: take a release from the registry"),
         Some(licence) if is_allowed(licence, allowed) => return None,
         Some(licence) => format!("`{name}` is under {licence}, which {RULES} does not allow"),
-        // `make audit` recognises the text of the file.
+        // The crate has only a licence file, whose text `make audit` identifies.
         None if package["license_file"].is_string() => return None,
         None => format!("`{name}` states no licence"),
     };
     Some(Finding::new("Cargo.lock", 1, format!("licence/{name}"), says))
 }
 
-/// Lax, because older crates write `MIT/Apache-2.0`.
+/// Returns whether the allowed licences satisfy an SPDX expression. Parsing is lax, because older crates write `MIT/Apache-2.0`.
 fn is_allowed(licence: &str, allowed: &[&str]) -> bool {
     let is_listed = |wanted: &spdx::LicenseReq| wanted.license.id().is_some_and(|id| allowed.contains(&id.name));
     Expression::parse_mode(licence, ParseMode::LAX).is_ok_and(|expression| expression.evaluate(is_listed))

@@ -1,7 +1,8 @@
-//! The rules of the house, checked: who may import whom, sizes, banned text, forgotten files, licences, documents that lag behind.
+//! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences and
+//! outdated documents.
 //!
-//! Each rule is a function from the [`house::House`] to [`finding::Finding`]s. The [`ratchet`] then takes out old sins that
-//! are listed, which may only shrink.
+//! Each rule is a function from the [`house::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
+//! known violations, whose list may only shrink.
 
 mod banned;
 mod cycles;
@@ -24,18 +25,18 @@ use stats::Stats;
 use std::{fmt, path::Path};
 use workspace::Workspace;
 
-/// What to do with old sins.
+/// Whether and how `tidy` updates the list of known violations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Nothing is written.
+    /// Only checks, and writes nothing.
     Check,
-    /// The ratchet is lowered where it can be.
+    /// Lowers the entries that have shrunk and removes those that are fixed.
     Accept,
-    /// The ratchet becomes what was found.
+    /// Replaces the list with the current findings, including new and larger ones.
     AcceptGrowth,
 }
 
-/// A file that must be read or written, and cannot be.
+/// An error reading, parsing or writing a file that `tidy` needs.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {cause}")]
 pub struct FileError {
@@ -49,12 +50,11 @@ impl FileError {
     }
 }
 
-/// Shorthand.
 type Result<T> = std::result::Result<T, FileError>;
 
-/// What was found, and how large the house is.
+/// The result of a `tidy` run: rule violations and size statistics.
 pub struct Report {
-    /// Ordered by path and line. Empty: all is well.
+    /// The violations, sorted by path and line. The check passes if there are none.
     pub findings: Vec<Finding>,
     stats: Stats,
 }
@@ -68,7 +68,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Checks the workspace at this root.
+/// Checks the workspace at `root`, and updates the list of known violations if `mode` requires it.
 pub fn run(root: &Path, mode: Mode) -> Result<Report> {
     let mut workspace = Workspace::read(root)?;
     modules::mark_tests(&mut workspace);

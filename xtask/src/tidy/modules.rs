@@ -1,4 +1,4 @@
-//! Which files the module tree reaches: a file it does not reach is forgotten, and one that only test modules reach is a test.
+//! Walks the module tree to find source files that no `mod` declares, and files that only test modules declare.
 
 use super::{
     Finding,
@@ -12,10 +12,10 @@ use std::{
 use syn::{Attribute, Expr, Item, Lit, Meta};
 use toml::Value;
 
-/// Files that are reached, and whether by test modules only.
+/// Maps each file in the module tree to whether it is reachable only through test modules.
 type ModuleFiles = BTreeMap<String, bool>;
 
-/// Marks files that only test modules lead to.
+/// Marks the files that are reachable only through test modules as test code.
 pub fn mark_tests(workspace: &mut Workspace) {
     let tests: Vec<_> =
         workspace.packages.iter().flat_map(|package| walk_modules(workspace, package)).filter(|(_, test)| *test).collect();
@@ -26,7 +26,7 @@ pub fn mark_tests(workspace: &mut Workspace) {
     }
 }
 
-/// Files below `src` that no `mod` leads to.
+/// Returns a finding for each file below `src` that no `mod` declares.
 pub fn check_undeclared(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();
     for package in &workspace.packages {
@@ -44,7 +44,7 @@ fn walk_modules(workspace: &Workspace, package: &Package) -> ModuleFiles {
     let mut waiting: Vec<_> = roots.iter().map(|root| (root.clone(), false)).collect();
     while let Some((path, test)) = waiting.pop() {
         let Some(source) = workspace.sources.get(&path) else { continue };
-        // Again only if it was known as a test and is found not to be one.
+        // Visit a file again only if it was recorded as test-only and is now reached from non-test code.
         if reached.get(&path).is_some_and(|before| !before || test) {
             continue;
         }
@@ -55,7 +55,7 @@ fn walk_modules(workspace: &Workspace, package: &Package) -> ModuleFiles {
     reached
 }
 
-/// Files that are compiled without being declared.
+/// Returns a package's crate roots, which are compiled without a `mod` declaration.
 fn roots(workspace: &Workspace, package: &Package) -> Vec<String> {
     let src = format!("{}/src", package.directory);
     let named = named_roots(&package.manifest).map(|path| format!("{}/{path}", package.directory));
@@ -68,17 +68,17 @@ fn roots(workspace: &Workspace, package: &Package) -> Vec<String> {
     workspace.sources.keys().filter(|path| is_root(path)).cloned().chain(named).collect()
 }
 
-/// `path` of `[lib]` and each `[[bin]]`.
+/// Returns the `path` settings of `[lib]` and of each `[[bin]]`.
 fn named_roots(manifest: &toml::Table) -> impl Iterator<Item = &str> {
     let binaries = manifest.get("bin").and_then(Value::as_array).into_iter().flatten();
     binaries.chain(manifest.get("lib")).filter_map(|target| target.get("path")?.as_str())
 }
 
-/// Where the modules a file declares are looked for.
+/// The directories in which the compiler searches for the modules that a file declares.
 struct SearchDirs {
-    /// `#[path]` is relative to this.
+    /// The directory that a `#[path]` attribute is relative to.
     file: PathBuf,
-    /// Everything else.
+    /// The directory for modules without a `#[path]` attribute.
     children: PathBuf,
 }
 
@@ -108,7 +108,7 @@ fn collect_declared(items: &[Item], dirs: &SearchDirs, test: bool, found: &mut V
     }
 }
 
-/// The text of `#[path = "…"]`.
+/// Returns the value of a `#[path = "…"]` attribute, if there is one.
 fn path_attribute(attributes: &[Attribute]) -> Option<String> {
     attributes.iter().find_map(|attribute| match &attribute.meta {
         Meta::NameValue(pair) if pair.path.is_ident("path") => match &pair.value {

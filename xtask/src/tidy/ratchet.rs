@@ -1,5 +1,5 @@
-//! Old sins. `xtask/ratchet.txt` lists them; they are let pass as long as they are exactly as bad as listed. One that grew is
-//! found again, and one that shrank must be lowered in the list, so that it cannot grow back.
+//! The list of known violations in `xtask/ratchet.txt`. A listed violation passes only while its size is exactly as listed. If it
+//! grows it is reported again. If it shrinks its entry must be lowered, so that it cannot grow back.
 
 use super::{FileError, Finding, Result};
 use std::{
@@ -13,18 +13,18 @@ const FILE: &str = "xtask/ratchet.txt";
 const HEADER: &str = "# Old sins, each with how bad it is: path, rule, number. The list may only shrink.\n\
     # `cargo xtask tidy --accept` lowers and removes entries; `--accept --grow` adds, which needs a reason in its commit.\n";
 
-/// Path and rule.
+/// Identifies a violation by its path and rule.
 type ViolationKey = (String, String);
 
-/// The list.
+/// The list of known violations.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ratchet {
-    /// How bad each is, and the line it stands on.
+    /// Each violation's accepted size and its line number in the file.
     listed: BTreeMap<ViolationKey, (usize, usize)>,
 }
 
 impl Ratchet {
-    /// Reads the list; without a file it is empty.
+    /// Reads the list, which is empty if the file does not exist.
     pub fn read(root: &Path) -> Result<Self> {
         let path = root.join(FILE);
         if !path.exists() {
@@ -48,12 +48,12 @@ impl Ratchet {
         Ok(Self { listed })
     }
 
-    /// The list that lets pass exactly these.
+    /// Creates a list that accepts exactly these findings.
     pub fn from_findings(findings: &[Finding]) -> Self {
         Self { listed: total_sizes(findings).into_iter().map(|(key, number)| (key, (number, 0))).collect() }
     }
 
-    /// This list, lowered to what is left of each entry.
+    /// Returns this list with each entry lowered to its current size, and without the entries that are fixed.
     pub fn lowered(&self, findings: &[Finding]) -> Self {
         let left = total_sizes(findings);
         let lower =
@@ -61,7 +61,7 @@ impl Ratchet {
         Self { listed: self.listed.iter().filter_map(lower).collect() }
     }
 
-    /// Writes the list, and reads it again so that it knows its lines.
+    /// Writes the list to its file and reads it back, so that the result has correct line numbers.
     pub fn write(&self, root: &Path) -> Result<Self> {
         let mut text = HEADER.to_owned();
         for ((path, rule), (number, _)) in &self.listed {
@@ -73,7 +73,7 @@ impl Ratchet {
         Self::read(root)
     }
 
-    /// What is left: sins that are not listed or have grown, and entries that must be lowered.
+    /// Returns the findings that are unlisted or have grown, plus a finding for each entry that must be lowered or removed.
     pub fn filter_known(&self, findings: Vec<Finding>) -> Vec<Finding> {
         let found = total_sizes(&findings);
         let listed = |finding: &Finding| self.listed.get(&violation_key(finding)).map(|(number, _)| *number);
@@ -108,7 +108,7 @@ fn violation_key(finding: &Finding) -> ViolationKey {
     (finding.path.clone(), finding.rule.clone())
 }
 
-/// How bad each sin is. Several findings of one rule in one file are one sin.
+/// Returns the total size of each violation. All findings of one rule in one file count as one violation.
 fn total_sizes(findings: &[Finding]) -> BTreeMap<ViolationKey, usize> {
     let mut totals = BTreeMap::new();
     for finding in findings {

@@ -1,4 +1,4 @@
-//! Sizes: lines of files and functions, parameters, methods of traits, the opening comment. "Numbers for the house".
+//! Checks the size limits for files, functions, parameter lists and traits, and that each file starts with a module comment.
 
 use super::{
     Finding,
@@ -13,26 +13,26 @@ use syn::{
     visit::{self, Visit},
 };
 
-/// Most lines in a file, without its tests.
+/// The maximum number of lines in a file, excluding its tests.
 const MAX_FILE_LINES: usize = 450;
-/// Most lines in a function, from `fn` to the closing brace.
+/// The maximum number of lines in a function, from `fn` to the closing brace.
 const MAX_FUNCTION_LINES: usize = 60;
-/// Most parameters beside `self`; more become a struct.
+/// The maximum number of parameters, excluding `self`. A function that needs more should take a struct.
 const MAX_PARAMETERS: usize = 4;
-/// Most methods in a trait.
+/// The maximum number of methods in a trait.
 const MAX_METHODS: usize = 8;
-/// Most lines in all of `base`, so that it stays what could have been in the standard library.
+/// The maximum total lines of the `base` crate, which should hold only helpers that could be in the standard library.
 const MAX_BASE_LINES: usize = 1_500;
 
-/// What is too large, and how large everything is.
+/// The size violations and size statistics of the workspace.
 pub struct Sizes {
-    /// Against the limits.
+    /// The violations of the limits.
     pub findings: Vec<Finding>,
-    /// Of everything that is not a test.
+    /// The sizes of all non-test files and functions.
     pub stats: Stats,
 }
 
-/// Measures all sources.
+/// Measures all source files and checks them against the limits.
 pub fn measure(workspace: &Workspace) -> Sizes {
     let mut sizes = Sizes { findings: Vec::new(), stats: Stats::default() };
     for (path, source) in &workspace.sources {
@@ -68,12 +68,13 @@ fn check_base_size(workspace: &Workspace) -> Option<Finding> {
     (lines > MAX_BASE_LINES).then(|| Finding::new(&base.manifest_path, 1, "base-lines", says).with_size(lines))
 }
 
-/// Goes through a file, leaving out its tests.
+/// Measures the functions and traits of one file, skipping its tests.
 struct Visitor<'a> {
     path: &'a str,
-    /// The type or trait whose functions these are.
+    /// The name of the enclosing `impl` type or trait, if any.
     owner: Option<String>,
-    /// A trait dictates the signatures here.
+    /// Whether the visitor is inside a trait implementation. The trait dictates the signatures there, so parameter rules do not
+    /// apply.
     in_trait_impl: bool,
     sizes: &'a mut Sizes,
 }
@@ -172,7 +173,7 @@ impl<'ast> Visit<'ast> for Visitor<'_> {
     }
 }
 
-/// Is it a parameter of several parts without names?
+/// Returns whether a parameter is a non-empty tuple or a reference to one.
 fn is_tuple(input: &FnArg) -> bool {
     let FnArg::Typed(parameter) = input else { return false };
     let inner = match &*parameter.ty {
@@ -182,7 +183,7 @@ fn is_tuple(input: &FnArg) -> bool {
     matches!(inner, syn::Type::Tuple(tuple) if !tuple.elems.is_empty())
 }
 
-/// `Foo` of `a::Foo<T>`; the source text of types that have no name.
+/// Returns a type's last path segment, such as `Foo` for `a::Foo<T>`, or the source text of a type that is not a path.
 fn type_name(ty: &syn::Type) -> String {
     match ty {
         syn::Type::Path(path) => path.path.segments.last().map(|segment| segment.ident.to_string()).unwrap_or_default(),

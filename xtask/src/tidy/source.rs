@@ -1,20 +1,20 @@
-//! A source file: its text, its syntax, and which part of it is tests.
+//! Parses a source file and determines which parts of it are tests.
 
 use super::Finding;
 use syn::{Attribute, Item, Meta, spanned::Spanned as _};
 
-/// A file that can be parsed.
+/// A successfully parsed source file.
 pub struct Source {
-    /// As it is on the disk.
+    /// The file's text.
     pub text: String,
-    /// The same, parsed; spans know their lines.
+    /// The file's syntax tree, whose spans include line numbers.
     pub syntax: syn::File,
-    /// The whole file is for tests: by its place, or because only test modules lead to it.
+    /// Whether the whole file is test code, either because of its path or because only test modules declare it.
     pub test: bool,
 }
 
 impl Source {
-    /// Parses; what cannot be parsed is a finding.
+    /// Parses a file. A syntax error is returned as a finding.
     pub fn parse(path: &str, text: String) -> Result<Self, Finding> {
         match syn::parse_file(&text) {
             Ok(syntax) => Ok(Self { text, syntax, test: is_test_path(path) }),
@@ -22,7 +22,7 @@ impl Source {
         }
     }
 
-    /// Lines before the tests at the end of the file.
+    /// Returns the number of lines before the file's inline test module, or all lines if it has none.
     pub fn lines(&self) -> usize {
         let tests = self.syntax.items.iter().find_map(|item| match item {
             Item::Mod(module) if module.content.is_some() && is_for_tests(&module.attrs) => Some(module.span().start().line),
@@ -32,20 +32,20 @@ impl Source {
     }
 }
 
-/// Places whose files are tests: everything but `src`, and `tests` within it.
+/// Returns whether a path is test code: anything outside `src`, and `tests` or `tests.rs` inside it.
 fn is_test_path(path: &str) -> bool {
     let mut parts = path.split('/').skip_while(|part| *part != "src").peekable();
     parts.peek().is_none() || parts.any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// Is what carries these attributes there in tests only?
+/// Returns whether an item with these attributes is compiled only for tests.
 pub fn is_for_tests(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| match &attribute.meta {
         Meta::List(list) if list.path.is_ident("cfg") => {
             let condition: String = list.tokens.to_string().split_whitespace().collect();
             condition == "test" || condition.starts_with("all(test,")
         }
-        // `#[test]`, `#[tokio::test]`.
+        // Matches `#[test]` and attributes such as `#[tokio::test]`.
         other => other.path().segments.last().is_some_and(|segment| segment.ident == "test"),
     })
 }

@@ -1,36 +1,34 @@
-//! How large files and functions are, beside the numbers the house aims at.
+//! Summarises the sizes of files and functions, and compares them with the project's targets.
 
 use std::fmt;
 
-/// Lines of something with a name.
+/// The length of one file or function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// How many.
     pub lines: usize,
-    /// Where it is.
+    /// The file's path, followed by the function's name if this is a function.
     pub name: String,
 }
 
-/// Everything that was measured.
+/// The lengths of all measured files and functions.
 #[derive(Default)]
 pub struct Stats {
-    /// Files without their tests.
+    /// The length of each file, excluding its tests.
     pub files: Vec<Size>,
-    /// Functions.
     pub functions: Vec<Size>,
 }
 
-/// What the house aims at, beside the hard limits.
+/// Target sizes in lines. Unlike the hard limits, exceeding them does not fail the check.
 struct Targets {
     median: usize,
-    /// 90th percentile.
+    /// The target for the 90th percentile.
     p90: usize,
 }
 
 const FILE_TARGETS: Targets = Targets { median: 150, p90: 400 };
 const FUNCTION_TARGETS: Targets = Targets { median: 9, p90: 40 };
 
-/// The smallest size that so many percent do not exceed.
+/// Returns the given percentile of the line counts, by the nearest-rank method, or `None` if there are no sizes.
 fn percentile(sizes: &[Size], percent: usize) -> Option<usize> {
     let mut lines: Vec<_> = sizes.iter().map(|size| size.lines).collect();
     lines.sort_unstable();

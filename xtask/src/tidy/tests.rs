@@ -1,4 +1,4 @@
-//! Small houses, each with something wrong.
+//! Tests `tidy` on small generated workspaces, each with one kind of violation.
 
 use super::*;
 use std::fs;
@@ -35,7 +35,7 @@ fn check(root: &TempDir, mode: Mode) -> Vec<String> {
     run(root.path(), mode).unwrap().findings.iter().map(ToString::to_string).collect()
 }
 
-/// What is found in the good house with these files added or replaced.
+/// Returns the findings for the valid workspace after adding or replacing these files.
 fn findings(changes: &[(&str, &str)]) -> Vec<String> {
     check(&create_workspace(changes), Mode::Check)
 }
@@ -163,9 +163,9 @@ fn files_that_use_each_other_in_a_cycle() {
         "crates/api/src/a.rs:1: 2 files use each other in a circle: a → b (B); b → a (A): give what they share a file of its own";
     let both = "pub mod a;\npub mod b;\npub use b::B;";
     assert_eq!(files(both, "use crate::b::B;\npub struct A;", "use super::a::A;\nmod c;\npub struct B;"), [says]);
-    // By way of another name for it, and without `use`.
+    // A cycle is also found through a re-export, and through a path without `use`.
     assert_eq!(files(both, "fn f(b: crate::B) {}", "mod c;\nuse crate::a::{A, Z as Y};"), [says.replace("(A)", "(A, Z)")]);
-    // One way; a module and what is below it; tests.
+    // These are not cycles: a one-way dependency, uses between a module and its children, and uses in tests.
     assert_eq!(files(both, "use crate::B;", "mod c;\nuse c::C;\nuse crate::one;"), NONE);
     assert_eq!(files(both, "use crate::B;", "mod c;\n#[cfg(test)]\nmod tests {\n use crate::a::A;\n}"), NONE);
 }
@@ -191,7 +191,7 @@ fn many_parameters_and_methods() {
     assert_eq!(file("fn f(a: u8, b: u8, c: u8, d: u8, e: u8) {}"), [says("f")]);
     assert_eq!(file("impl Foo { fn f(&self, a: u8, b: u8, c: u8, d: u8) {} }"), NONE);
     assert_eq!(file("trait Foo { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8); }"), [says("Foo::f")]);
-    // The trait dictates it.
+    // A trait implementation is exempt, because the trait dictates its signatures.
     assert_eq!(file("impl other::Foo for Bar { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8) {} }"), NONE);
     let methods =
         |count: usize| format!("trait Foo {{ type T; {} }}", (0..count).map(|n| format!("fn f{n}(&self);")).collect::<String>());

@@ -1,4 +1,4 @@
-//! The workspace as it lies on the disk: packages, their manifests, their sources.
+//! Reads the workspace from disk: its packages, their manifests and their sources.
 
 use super::{FileError, Finding, Result, source::Source};
 use std::{
@@ -8,45 +8,45 @@ use std::{
 };
 use toml::Table;
 
-/// Deepest nesting of directories that is looked into.
+/// The maximum directory depth that is searched for sources.
 const MAX_DEPTH: usize = 16;
-/// Directories of a package that hold sources.
+/// The directories of a package that contain sources.
 const SOURCE_DIRECTORIES: [&str; 4] = ["src", "tests", "benches", "examples"];
 
 /// A package of the workspace.
 pub struct Package {
-    /// Its name, as others import it.
+    /// The name under which other crates import this package.
     pub name: String,
-    /// `crates/api`.
+    /// The package's directory, such as `crates/api`.
     pub directory: String,
-    /// `crates/api/Cargo.toml`.
+    /// The manifest's path, such as `crates/api/Cargo.toml`.
     pub manifest_path: String,
-    /// Its text, to find lines in.
+    /// The manifest's text, used to find line numbers.
     pub manifest_text: String,
-    /// The same, parsed.
+    /// The parsed manifest.
     pub manifest: Table,
 }
 
-/// Everything the rules look at. All paths are below the root.
+/// All the files that the rules check. All paths are relative to the workspace root.
 pub struct Workspace {
-    /// By directory.
+    /// The packages in `crates`, sorted by directory, followed by `xtask`.
     pub packages: Vec<Package>,
-    /// Sources that can be parsed, by path.
+    /// The source files that parsed successfully, keyed by path.
     pub sources: BTreeMap<String, Source>,
-    /// Those that cannot.
+    /// A finding for each source file that failed to parse.
     pub syntax_errors: Vec<Finding>,
-    /// `Cargo.toml` of the workspace.
+    /// The parsed root `Cargo.toml`.
     pub manifest: Table,
-    /// Its text.
+    /// The text of the root `Cargo.toml`.
     pub manifest_text: String,
-    /// `ARCHITECTURE.md`; None: there is none.
+    /// The text of `ARCHITECTURE.md`, if the file exists.
     pub architecture: Option<String>,
-    /// `docs/dependencies.md`; None: there is none.
+    /// The text of `docs/dependencies.md`, if the file exists.
     pub dependencies: Option<String>,
 }
 
 impl Workspace {
-    /// Reads the workspace at this root.
+    /// Reads the workspace at `root`.
     pub fn read(root: &Path) -> Result<Self> {
         let manifest_text = read_text(&root.join("Cargo.toml"))?;
         let mut workspace = Self {
@@ -79,7 +79,7 @@ impl Workspace {
         Ok(())
     }
 
-    /// Sources of a package, `src` and below.
+    /// Returns the source files below a package's `src` directory.
     pub fn sources_of<'a>(&'a self, package: &Package) -> impl Iterator<Item = (&'a String, &'a Source)> {
         let prefix = format!("{}/src/", package.directory);
         self.sources.iter().filter(move |(path, _)| path.starts_with(&prefix))
@@ -98,7 +98,7 @@ fn read_package(root: &Path, directory: &Path) -> Result<Package> {
     let manifest_text = read_text(&path)?;
     let manifest = parse_table(&path, &manifest_text)?;
     let named = |part: &str| manifest.get(part)?.get("name")?.as_str();
-    // A library may be called otherwise than its package, whose name is everybody's.
+    // Prefer the library's name, which can be shorter than the package's globally unique name.
     let name = named("lib").or_else(|| named("package"));
     let name = name.ok_or_else(|| FileError::new(&path, "has no package name"))?.to_owned();
     Ok(Package { name, directory: relative(root, directory), manifest_path: relative(root, &path), manifest_text, manifest })
@@ -118,7 +118,7 @@ fn rust_files(directory: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Resul
     Ok(())
 }
 
-/// What is in a directory, ordered.
+/// Returns the paths in a directory, sorted.
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     let failed = |e| FileError::new(directory, e);
     let mut paths = Vec::new();

@@ -27,7 +27,7 @@ pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<(
 
 async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
     let (ctx, limit) = (session.ctx, capture.limit);
-    // Instances may have come or gone since the manager looked.
+    // Instances may have been added or removed since the manager listed the writers.
     let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(ctx, name)).collect();
     ids.extend(capture.writers.iter().filter(|writer| writer.files).map(|writer| writer.id));
     ids.extend(anonymous_writers(ctx, capture));
@@ -56,7 +56,7 @@ fn anonymous_writers(ctx: &AgentContext, capture: &Capture) -> Vec<InstanceId> {
     owners.map(|writer| writer.id).filter(|id| state.desired(*id).is_some() && state.pods.contains_key(id)).collect()
 }
 
-/// The instances that write to a volume.
+/// Returns the instances that mount a volume for writing.
 fn writers(ctx: &AgentContext, volume: &str) -> Vec<InstanceId> {
     let state = ctx.lock();
     let mounts = |id| state.desired(id).into_iter().flat_map(|told| &told.template.containers).flat_map(|member| &member.mounts);

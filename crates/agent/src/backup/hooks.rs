@@ -1,5 +1,5 @@
-//! The commands around a capture. A before hook may lock its program, so the after hook is noted on disk first. It then runs
-//! even if the backup fails, the manager goes away or the agent is killed.
+//! Runs the hook commands before and after a backup capture. A before hook may lock its program, so the after hooks are recorded
+//! on disk first. They then run even if the backup fails, the manager disconnects or the agent is killed.
 
 use super::failed;
 use crate::{engine::context::AgentContext, pod::exec};
@@ -12,9 +12,9 @@ use api::{
 use driver::runtime::PodState;
 use std::{path::Path, sync::Arc, time::Duration};
 
-/// The capture whose after hooks are due, in the scratch directory.
+/// The file in the scratch directory that records the capture whose after hooks have yet to run.
 const PENDING_HOOKS_FILE: &str = "hooks.json";
-/// Time between two looks at a frozen pod.
+/// How often to check whether a frozen pod has been thawed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub async fn run_before(ctx: &Arc<AgentContext>, directory: &Path, capture: &Capture) -> Result<()> {
@@ -39,20 +39,21 @@ pub async fn run_after(ctx: &Arc<AgentContext>, directory: &Path) -> Result<()> 
     result
 }
 
-/// A container that is stopped, or frozen on purpose, needs no hook.
+/// Runs one hook command in the pod's first container. The hook is skipped if the container is stopped or was frozen by the user.
 async fn run(ctx: &Arc<AgentContext>, id: InstanceId, command: Option<Vec<String>>, limit: Span) -> Result<(), String> {
     let (Some(command), began) = (command, base::env::timer()) else { return Ok(()) };
     loop {
         match main_container(ctx, id) {
             None => return Ok(()),
-            // Another capture, or one that was cut off, still has it frozen.
+            // Another capture, or one that was interrupted, still has the pod frozen.
             Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(POLL_INTERVAL).await,
             Some((name, _)) => return exec::run_to_end(ctx, id, ExecRequest::new(name, command), limit.duration()).await,
         }
     }
 }
 
-/// The first container of a pod that is up and should run, and whether it does.
+/// Returns the pod's first container and whether it is running rather than frozen. Returns `None` unless the pod is up and should
+/// be running.
 fn main_container(ctx: &AgentContext, id: InstanceId) -> Option<(Name, bool)> {
     let state = ctx.lock();
     let (told, pod) =

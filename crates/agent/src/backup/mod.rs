@@ -1,4 +1,5 @@
-//! This server's side of a backup session. A worker process touches repositories and shares, so one that hangs blocks no thread of the agent.
+//! The agent's side of a backup session. A worker process accesses repositories and shares, so one that hangs does not block a
+//! thread of the agent.
 
 mod capture;
 mod hooks;
@@ -38,14 +39,14 @@ use wire::{
 };
 use worker::Worker;
 
-/// Holds the scratch directories, below the state directory.
+/// The directory for scratch directories, inside the state directory.
 const BACKUPS_DIR: &str = "backups";
-/// Longest wait for the assignment of a new instance.
+/// How long to wait for a new instance to appear in the assignment.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Tries to remove a scratch directory, a second apart. An interrupted restic may still write to it.
+/// How many times to try removing a scratch directory, one second apart. An interrupted restic may still be writing to it.
 const REMOVE_ATTEMPTS: u32 = 30;
 
-/// `POST /v1/backups:session`
+/// Handles `POST /v1/backups:session`: upgrades the connection and executes the manager's backup orders.
 pub async fn session(
     State(ctx): State<Arc<AgentContext>>,
     parts: Parts,
@@ -171,12 +172,12 @@ async fn blocking<T: Send + 'static>(
     Scope::blocking(move || work(&ctx)).await.map_err(Error::failed)?
 }
 
-/// Where the data of a volume is.
+/// Attaches a volume and returns the path of its data.
 async fn attach_volume(ctx: &Arc<AgentContext>, name: String, storage: Option<Storage>) -> Result<PathBuf> {
     blocking(ctx, move |ctx| volumes::backup::attach(ctx, &name, storage)).await
 }
 
-/// What the runtime keeps of an instance, by its place in a snapshot.
+/// Returns the runtime's directories for an instance, keyed by their path in the backup snapshot.
 fn own_files(ctx: &AgentContext, id: InstanceId, name: &str) -> Result<BTreeMap<String, PathBuf>> {
     let members =
         ctx.lock().desired(id).map(|told| told.template.containers.clone()).ok_or_else(|| exec::instance_not_found(id))?;

@@ -1,4 +1,4 @@
-//! The worker process of a session. It is killed when this is dropped.
+//! A handle to the worker process of a backup session. Dropping the handle kills the process.
 
 use api::{
     Error, Result,
@@ -21,7 +21,7 @@ fn worker_exited<E>(_: E) -> Error {
 
 impl Worker {
     pub async fn start(directory: &Path, access: &Access) -> Result<Self> {
-        // The same build as this process, even if the binary has been replaced.
+        // This runs the same build as the current process, even if the binary has been replaced.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("roost").arg(WORKER).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| Error::failed(format!("cannot start a backup worker: {error}")))?;
@@ -31,7 +31,7 @@ impl Worker {
         Ok(Self { _child: child, replies, tasks })
     }
 
-    /// Has a task done, and passes its progress on.
+    /// Sends a task to the worker, forwards its progress messages and returns its result.
     pub async fn run_task(&mut self, task: &Task, progress: &mut Outgoing) -> Result<Value> {
         self.tasks.send(task).await.map_err(worker_exited)?;
         loop {

@@ -1,20 +1,22 @@
-//! Who may have how much of the disk, and who has taken too much of it. Pure.
+//! Decides, without side effects, which containers have exceeded their disk limit or are filling the disk.
 //!
-//! Nobody is weighed without need: as long as less has been taken from the disk than a container may still take, it cannot have taken
-//! more than that. So what is looked at all the time is one number, the room that is left.
+//! Measuring a container is expensive, so it is only done when needed. While the whole disk has lost less free space than a
+//! container has left under its limit, the container cannot have exceeded the limit. Only the disk's free space is therefore
+//! polled constantly.
 
 use std::{collections::BTreeMap, time::Duration};
 
-/// With less than a fiftieth of the disk left, within these bounds, it counts as nearly full.
+/// The bounds of the low-space threshold in bytes. Within them, the disk counts as nearly full when less than 2% is free.
 const LOW_BYTES_RANGE: (u64, u64) = (16 << 20, 1 << 30);
-/// The same of files (inodes), of which some file systems have a fixed number.
+/// The bounds of the low-space threshold in inodes, of which some file systems have a fixed number.
 const LOW_FILES_RANGE: (u64, u64) = (256, 10_000);
-/// Part of a limit that is not watched, so that one who is close to it is not weighed all the time.
+/// A limit is enforced with a tolerance of the limit divided by this, so that a container close to its limit is not measured
+/// constantly.
 const TOLERANCE_DIVISOR: u64 = 64;
-/// What the fastest disks take in a second.
+/// The most that the fastest disks can write in one second.
 const MAX_WRITE_RATE: Size = Size { bytes: 8 << 30, files: 500_000 };
 
-/// Bytes and files.
+/// An amount of disk usage, in bytes and in files (inodes).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub bytes: u64,
@@ -22,28 +24,25 @@ pub struct Size {
 }
 
 impl Size {
-    /// What is more in this than in another.
     pub const fn saturating_sub(self, other: Self) -> Self {
         Self { bytes: self.bytes.saturating_sub(other.bytes), files: self.files.saturating_sub(other.files) }
     }
 
-    /// Both together.
     pub const fn saturating_add(self, other: Self) -> Self {
         Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
     }
 
-    /// So manieth part.
     pub const fn divided_by(self, divisor: u64) -> Self {
         Self { bytes: self.bytes / divisor, files: self.files / divisor }
     }
 
-    /// As much as another of either.
+    /// Returns whether the bytes or the files are at least those of `other`.
     pub const fn reaches(self, other: Self) -> bool {
         self.bytes >= other.bytes || self.files >= other.files
     }
 }
 
-/// A file system.
+/// The free and total space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     pub free: Size,
@@ -51,7 +50,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// With less than this it is nearly full.
+    /// Returns the free space below which the disk counts as nearly full.
     pub fn low_threshold(&self) -> Size {
         let Size { bytes, files } = self.total.divided_by(50);
         Size {
@@ -60,13 +59,12 @@ impl DiskSpace {
         }
     }
 
-    /// For so long it cannot become nearly full, however fast it is.
+    /// Returns the shortest time in which the disk could become nearly full, at the maximum write rate.
     pub fn time_to_fill(&self) -> Duration {
         let Size { bytes, files } = self.free.saturating_sub(self.low_threshold());
         Duration::from_millis((bytes / (MAX_WRITE_RATE.bytes / 1000)).min(files / (MAX_WRITE_RATE.files / 1000)))
     }
 
-    /// Nearly full.
     pub fn is_nearly_full(&self) -> bool {
         !self.low_threshold().saturating_sub(self.free).is_zero()
     }
@@ -78,39 +76,39 @@ impl Size {
     }
 }
 
-/// What a container has on disk.
+/// A container's measured disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
-    /// Files it changed, and its logs: its limit is about these.
+    /// The container's writable layer and logs. The disk limit applies to these.
     pub own: Size,
-    /// Volumes it can write to.
+    /// The volumes that the container can write to.
     pub volumes: Size,
 }
 
-/// A container that takes room, with its limit in bytes.
+/// A container that uses disk space, with its limit in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consumer<K> {
     pub key: K,
     pub limit: Option<u64>,
 }
 
-/// Why a container has to stop.
+/// The reason why a container must be stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// It has so much, which is more than it may have.
+    /// The container uses this many bytes, which exceeds its limit.
     OverLimit(u64),
-    /// It has taken so many bytes of a disk that is nearly full: more than anybody else, lately.
+    /// The disk is nearly full, and the container recently grew by this many bytes, more than any other.
     FilledDisk(u64),
-    /// It has made so many files where there can be hardly any more.
+    /// The disk is nearly out of inodes, and the container recently created this many files, more than any other.
     ExhaustedInodes(u64),
 }
 
-/// What is known of the disk and of those on it.
+/// Tracks the disk's free space and the last measured usage of each container.
 pub struct DiskAccounting<K> {
     free: Option<Size>,
-    /// All that was taken from the disk since the beginning, by whomever.
+    /// The sum of all decreases in free space since tracking started, whatever caused them.
     consumed: Size,
-    /// That, when somebody was last looked for who fills the disk.
+    /// The value of `consumed` at the last search for a container that is filling the disk.
     consumed_at_last_search: Size,
     measurements: BTreeMap<K, Measurement>,
 }
@@ -118,38 +116,41 @@ pub struct DiskAccounting<K> {
 #[derive(Clone, Copy)]
 struct Measurement {
     usage: DiskUsage,
-    /// What it had when all was well.
+    /// The container's usage before the disk became nearly full. Growth is measured from here.
     baseline: DiskUsage,
-    /// What had been taken from the disk when it was weighed.
+    /// The value of [`DiskAccounting::consumed`] at the time of the measurement.
     consumed_at: Size,
 }
 
 impl<K: Ord + Clone> DiskAccounting<K> {
-    /// Nobody is known; who is weighed before [`Shares::look`] was there before.
+    /// Creates an empty tracker. Usage that is recorded before the first [`DiskAccounting::update`] counts as pre-existing, not
+    /// as growth.
     pub const fn new() -> Self {
         let nothing = Size { bytes: 0, files: 0 };
         Self { free: None, consumed: nothing, consumed_at_last_search: nothing, measurements: BTreeMap::new() }
     }
 
-    /// Whether the disk was looked at before.
+    /// Returns whether [`DiskAccounting::update`] has been called.
     pub const fn is_initialised(&self) -> bool {
         self.free.is_some()
     }
 
-    /// So much room is left; these are there.
+    /// Records the disk's current free space, and drops the measurements of containers that are no longer listed.
     pub fn update(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) {
         let before = self.free.replace(space.free).unwrap_or(space.free);
         self.consumed = self.consumed.saturating_add(before.saturating_sub(space.free));
         self.measurements.retain(|key, _| holders.iter().any(|holder| holder.key == *key));
     }
 
-    /// Whoever fills the disk is to be looked for: it is nearly full, and more was taken since that was last done.
+    /// Returns whether to search for a container that is filling the disk: the disk is nearly full, and more has been consumed
+    /// since the last search.
     fn is_being_filled(&self, space: &DiskSpace) -> bool {
         space.is_nearly_full()
             && self.consumed.saturating_sub(self.consumed_at_last_search).reaches(space.low_threshold().divided_by(8))
     }
 
-    /// Who has to be weighed before anything can be said. When nobody has to, the one whose weight is the oldest, if much was taken since.
+    /// Returns the containers whose usage must be measured before the next decision. If there are none, returns the container
+    /// with the oldest measurement, provided that much space has been consumed since.
     pub fn due_for_measurement(&self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<K> {
         let filled = self.is_being_filled(space);
         let must = |holder: &&Consumer<K>| {
@@ -170,7 +171,8 @@ impl<K: Ord + Clone> DiskAccounting<K> {
             .collect()
     }
 
-    /// Somebody has this weight. Who came since the first look began with nothing but their volumes.
+    /// Records a container's measured usage. For a container that appeared after the first update, everything except its volumes
+    /// counts as growth.
     pub fn record_usage(&mut self, space: &DiskSpace, key: K, usage: DiskUsage) {
         let fresh = if self.free.is_some() { DiskUsage { own: Size::default(), ..usage } } else { usage };
         let baseline = match self.measurements.get(&key) {
@@ -181,7 +183,7 @@ impl<K: Ord + Clone> DiskAccounting<K> {
         self.measurements.insert(key, Measurement { usage, baseline, consumed_at: self.consumed });
     }
 
-    /// Who has to stop. Everybody who is due has been weighed.
+    /// Returns the containers that must be stopped. All containers that are due must have been measured first.
     pub fn find_violations(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<(K, Violation)> {
         let over = holders.iter().filter_map(|holder| {
             let has = self.measurements.get(&holder.key)?.usage.own.bytes;
@@ -196,7 +198,7 @@ impl<K: Ord + Clone> DiskAccounting<K> {
         out
     }
 
-    /// Who has grown most of what is short, if by an amount that counts.
+    /// Returns the container that has grown most in the scarce resource (bytes or inodes), if its growth is significant.
     fn largest_grower(&self, space: &DiskSpace) -> Option<(K, Violation)> {
         let (low, bytes) = (space.low_threshold().divided_by(16), space.free.bytes < space.low_threshold().bytes);
         let grown = |known: &Measurement| {
@@ -232,7 +234,7 @@ mod tests {
         ['a', 'b', 'c'].into_iter().zip(limits).map(|(key, limit)| Consumer { key, limit: limit.map(|m| m * M) }).collect()
     }
 
-    /// Everybody is known, and the disk has this much room.
+    /// Returns a tracker that has measured all containers, on a disk with `free` MiB of free space.
     fn measured_accounting(free: u64, all: &[Consumer<char>]) -> DiskAccounting<char> {
         let mut shares = DiskAccounting::new();
         assert_eq!(shares.due_for_measurement(&space(free), all), ['a', 'b', 'c']);
@@ -279,7 +281,7 @@ mod tests {
             shares.record_usage(&space(2), key, usage);
         }
         assert_eq!(shares.find_violations(&space(2), &all), [('b', Violation::FilledDisk(490 * M))]);
-        // It stays full, since the files stay: the others may go on as long as they take little.
+        // The disk stays full because the files remain. The other containers keep running as long as they write little.
         shares.update(&space(1), &all);
         assert!(shares.due_for_measurement(&space(1), &all).is_empty() && shares.find_violations(&space(1), &all).is_empty());
         shares.update(&space(19), &all);

@@ -1,5 +1,5 @@
-//! The disk that everything here is on. Containers are held to their share of it, some room is kept for Roost itself, and what a full
-//! disk did not take is done when there is room again.
+//! Monitors the disk of the state directory. It enforces containers' disk limits, reserves some space for Roost itself, and
+//! retries writes that failed on a full disk once there is free space again.
 
 mod accounting;
 mod reserve;
@@ -25,44 +25,43 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The room that is left is looked at this often when it is little or somebody has a limit, and as often at most.
+/// The shortest interval between free space checks. It applies when space is low or a container has a disk limit.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// As often at least.
+/// The longest interval between free space checks.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Weighing takes no more than this part of the time, unless the disk is nearly full.
+/// After measuring containers' usage, wait this many times as long as the measurement took, unless the disk is nearly full.
 const MEASURE_PAUSE_FACTOR: u32 = 20;
 
-/// Where room is kept back.
+/// The directory that holds the reserved space, inside the state directory.
 const RESERVE_DIR: &str = "kept";
 
-/// A container: whose, and which.
+/// Identifies a container by its instance and its name in the pod.
 type ContainerKey = (InstanceId, Name);
 
-/// A container with its limit, and the volumes that it writes to.
+/// A container with its disk limit, and the volumes that it writes to.
 struct MonitoredContainer {
     consumer: Consumer<ContainerKey>,
     volumes: Vec<PathBuf>,
 }
 
-/// All that is remembered from look to look.
+/// The state that is carried from one disk check to the next.
 struct Monitor {
     accounting: DiskAccounting<ContainerKey>,
-    /// Nobody is weighed before this, unless it is urgent.
+    /// No container is measured before this time, unless the disk is nearly full.
     next_measurement: Instant,
     nearly_full: bool,
 }
 
-/// What a look came to.
+/// The result of one disk check.
 struct CheckResult {
-    /// The disk is nearly full.
     nearly_full: bool,
-    /// For so long it cannot become so.
+    /// The shortest time in which the disk could become nearly full.
     time_to_fill: Duration,
-    /// Who has to stop.
+    /// The containers that must be stopped, and why.
     violations: Vec<(ContainerKey, Violation)>,
 }
 
-/// Looks for ever.
+/// Checks the disk periodically until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut watch = Monitor { accounting: DiskAccounting::new(), next_measurement: base::env::instant(), nearly_full: false };
     loop {
@@ -96,7 +95,8 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     }
 }
 
-/// Gives up the room that is kept back, when there is no other: whoever is about to start an agent may need it.
+/// Releases the reserved space if the disk is almost completely full. Call this before starting an agent, which may need the
+/// space.
 pub fn release_reserve_if_full(state_dir: &Path) {
     let given = usage::disk_space(state_dir).and_then(|space| {
         let some = space.low_threshold().divided_by(8).saturating_sub(space.free) == Size::default();
@@ -107,7 +107,7 @@ pub fn release_reserve_if_full(state_dir: &Path) {
     }
 }
 
-/// Who takes room here.
+/// Lists the containers on this server that should be running and have not failed.
 fn monitored_containers(ctx: &AgentContext) -> Vec<MonitoredContainer> {
     let state = ctx.lock();
     let running = state.pods.iter().filter(|(_, pod)| pod.record.failed.is_none());
@@ -160,7 +160,7 @@ fn check_disk(ctx: &AgentContext, watch: &mut Monitor, told: &[MonitoredContaine
     })
 }
 
-/// What an instance has made or changed of its images' files.
+/// Returns the total size of an instance's writable layers.
 pub fn writable_layer_size(ctx: &AgentContext, id: InstanceId) -> Bytes {
     let containers: Vec<Name> = {
         let state = ctx.lock();
@@ -185,7 +185,8 @@ fn measure_container(ctx: &AgentContext, (id, container): &ContainerKey, volumes
     }
 }
 
-/// Keeps room back, or gives it up when half of what counts as little is left, and nobody is there any more who would take it at once.
+/// Maintains the reserved space, and reports a nearly full disk as a problem. The reserve is released when free space falls below
+/// half the low-space threshold, but not while a failed container is still running and would use it up.
 fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
     let directory = ctx.state_dir.join(RESERVE_DIR);
     let done = if space.low_threshold().divided_by(2).saturating_sub(space.free) == Size::default() {
@@ -205,7 +206,7 @@ fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
     ctx.set_problem("disk", done.err().map(|error| format!("no room can be kept on the disk: {error}")).or(short));
 }
 
-/// Stops a container for good: until somebody starts it again, or a job's instance is replaced.
+/// Marks a container as failed, which stops its pod until the user starts it again or the job's instance is replaced.
 async fn stop_offender(ctx: &Arc<AgentContext>, (id, container): ContainerKey, verdict: Violation) {
     let limit = |state: &State| {
         let told = state.desired(id)?;

@@ -1,4 +1,4 @@
-//! Room that is kept back for Roost: files without content, bytes and names, which go when the disk is full and come again.
+//! Reserves disk space and inodes for Roost with preallocated files. They are deleted when the disk is full and recreated later.
 
 use super::accounting::{DiskSpace, Size};
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -9,13 +9,14 @@ use std::{
     path::Path,
 };
 
-/// So many files: what a server makes in its own affairs until somebody has cleared up.
+/// The number of reserve files. It covers the files that the server creates for itself until the user frees space.
 const RESERVE_FILES: u64 = 64;
-/// Part of what counts as little room that is kept, and the most: records and logs are small.
+/// The reserve is the low-space threshold divided by this, up to `MAX_RESERVE_BYTES`. Little is needed, because records and logs
+/// are small.
 const RESERVE_DIVISOR: u64 = 8;
 const MAX_RESERVE_BYTES: u64 = 32 << 20;
 
-/// Takes the room, when there is much more than that. True: it is there.
+/// Creates the reserve if free space is at least twice the low-space threshold. Returns whether the reserve exists.
 pub fn ensure(directory: &Path, space: &DiskSpace) -> io::Result<bool> {
     if directory.exists() {
         return Ok(true);
@@ -37,7 +38,7 @@ pub fn ensure(directory: &Path, space: &DiskSpace) -> io::Result<bool> {
     made.map(|()| true)
 }
 
-/// Gives the room to whoever needs it.
+/// Deletes the reserve, which frees its space.
 pub fn release(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,4 @@
-//! What files take of their disk.
+//! Measures the disk usage of files, and the free space of a file system.
 
 use super::accounting::{DiskSpace, Size};
 use std::{
@@ -8,16 +8,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes of a block as `stat` counts them (stat(2)).
+/// The unit of `st_blocks` in bytes (see stat(2)).
 const BLOCK_SIZE: u64 = 512;
 
-/// Everything at and below a path. What cannot be read takes nothing: it may just be going.
+/// Returns the disk usage of a path and everything below it. Unreadable entries count as zero, because they may have just been
+/// deleted.
 pub fn tree_size(path: &Path) -> Size {
     let (mut size, mut linked) = (Size::default(), BTreeSet::new());
     let mut next = vec![PathBuf::from(path)];
     while let Some(path) = next.pop() {
         let Ok(found) = fs::symlink_metadata(&path) else { continue };
-        // A file with several names is there once.
+        // Count a file with several hard links only once.
         if found.nlink() > 1 && !found.is_dir() && !linked.insert((found.dev(), found.ino())) {
             continue;
         }
@@ -29,7 +30,7 @@ pub fn tree_size(path: &Path) -> Size {
     size
 }
 
-/// The file system that a path is on.
+/// Returns the free and total space of the file system that contains `path`.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let found = nix::sys::statvfs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());

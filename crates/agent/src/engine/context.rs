@@ -1,7 +1,7 @@
-//! What all parts of the agent share: one state, hands and eyes, bounds on work, and signals of changes. Every part works on this; none of
-//! them is known here.
+//! The context that all parts of the agent share: state, drivers, concurrency limits and change signals. This module does not
+//! depend on the components that use it.
 //!
-//! *Invariant:* one worker per pod at a time; the lock on the state is never held across a driver's call.
+//! *Invariant:* a pod has at most one worker at a time, and the state lock is never held across a driver call.
 
 use crate::{
     Drivers,
@@ -30,101 +30,100 @@ use std::{
 use tokio::sync::{RwLock, Semaphore};
 use wire::encryption::Keys;
 
-/// Images fetched at once.
+/// The maximum number of concurrent image fetches for pods.
 const MAX_PULLS: usize = 4;
-/// Pods being stopped at once: each may wait for its whole grace period on a thread.
+/// The maximum number of pods being stopped at once. Each may occupy a thread for its whole grace period.
 const MAX_STOPS: usize = 64;
-/// Checks tried at once.
+/// The maximum number of concurrent health probes.
 const MAX_PROBES: usize = 64;
-/// Commands brought into containers at once: each is some milliseconds of a thread and of a processor.
+/// The maximum number of `exec` commands being started at once. Each start occupies a thread and a CPU for a few milliseconds.
 const MAX_EXEC_STARTS: usize = 8;
-/// Imports, pulls and bootstraps at once.
+/// The maximum number of concurrent image imports, pulls and bootstraps.
 pub const MAX_IMAGE_TASKS: usize = 4;
-/// Copies of images at once: a manager asks for one at a time.
+/// The maximum number of concurrent redundancy copies of images. The manager requests one at a time.
 const MAX_COPY_TASKS: usize = 1;
 
-/// Lines of output that are kept of what failed.
+/// The number of output lines that are kept for a failed container.
 const LAST_LINES: usize = 10;
 
-/// Where missing content comes from, given the latest assignment.
+/// Creates a source for missing image content from the latest assignment.
 pub type BlobSourceFactory = Arc<dyn Fn(&Assignment) -> Arc<dyn BlobSource> + Send + Sync>;
 
-/// What an engine is made of.
+/// The parameters for starting an engine.
 pub struct EngineConfig {
-    /// Its own server.
+    /// The name of this server.
     pub server: Name,
-    /// Where the ledger and volumes are.
+    /// The directory for the ledger and the volumes.
     pub state_dir: PathBuf,
-    /// Where the files are that containers are given.
+    /// The directory for containers' projected files.
     pub projected_dir: PathBuf,
-    /// Pods handled at once.
+    /// The maximum number of pods that are worked on concurrently.
     pub parallel: usize,
-    /// Hands and eyes.
     pub drivers: Drivers,
-    /// Where missing images come from.
+    /// Provides the source from which missing images are fetched.
     pub sources: BlobSourceFactory,
-    /// Tasks live in it.
+    /// The scope that supervises the engine's tasks.
     pub scope: Scope,
 }
 
-/// What all parts of the agent share.
+/// The state, drivers and limits that all parts of the agent share.
 pub struct AgentContext {
-    /// Its own server.
+    /// The name of this server.
     pub server: Name,
-    /// Below it are named volumes.
+    /// The directory that contains the named volumes.
     pub volumes: PathBuf,
-    /// Below it are the files that containers are given.
+    /// The directory for containers' projected files.
     pub projected_dir: PathBuf,
-    /// Its disk is reported.
+    /// The agent's state directory. Reports give the disk usage of its file system.
     pub state_dir: PathBuf,
-    /// Hands and eyes.
     pub drivers: Drivers,
-    /// Runtimes that work here, by what they run.
+    /// The runtimes that are available on this server, by container kind.
     pub runtimes: Vec<(ContainerKind, Arc<dyn Runtime>)>,
-    /// On disk.
+    /// The on-disk copy of the assignment and the pod records.
     pub ledger: Ledger,
-    /// Tasks live in it.
+    /// The scope that supervises the agent's tasks.
     pub scope: Scope,
-    /// Where missing images come from.
+    /// Provides the source from which missing images are fetched.
     pub sources: BlobSourceFactory,
-    /// The report may have changed.
+    /// Signalled when the report may have changed.
     pub dirty: Signal,
-    /// The dataplane may have to change.
+    /// Signalled when the dataplane may need to change.
     pub network: Signal,
-    /// Shares or pools have changed.
+    /// Signalled when the assigned shares or pools have changed.
     pub shared: Signal,
-    /// Volumes may have to change.
+    /// Signalled when volumes may need to change.
     pub storage: Signal,
-    /// Bounds work on pods.
+    /// Limits the number of concurrent expensive pod steps.
     pub pod_work: Semaphore,
-    /// Bounds fetching.
+    /// Limits concurrent image fetches for pods.
     pub pulls: Semaphore,
-    /// Bounds stopping.
+    /// Limits concurrent pod stops.
     pub stops: Semaphore,
-    /// Bounds checks.
+    /// Limits concurrent health probes.
     pub probes: Semaphore,
-    /// Bounds how many commands begin at once.
+    /// Limits how many `exec` commands are being started at once.
     pub exec_starts: Semaphore,
-    /// Bounds streams of people.
+    /// Limits the number of open client streams.
     pub stream_limits: StreamLimits,
-    /// Bounds image work that people ask for.
+    /// Limits concurrent image operations requested by users.
     pub image_tasks: Arc<Semaphore>,
-    /// Bounds copies that come for safety.
+    /// Limits concurrent redundancy copies of images.
     pub copy_tasks: Arc<Semaphore>,
-    /// Held for reading while content comes, for writing while it goes.
+    /// Locked for reading while image content is added, and for writing while it is removed.
     pub content: Arc<RwLock<()>>,
-    /// Copies that come for safety only.
+    /// The redundancy copies of images that are in progress.
     pub copies: ImageCopies,
-    /// Begins to look after a pod that nobody looks after: of whoever does that, nothing is known here.
+    /// Spawns the worker for a pod that has none. It is a function pointer so that this module does not depend on the worker.
     spawn_worker: fn(Arc<Self>, InstanceId),
-    /// What secrets are opened with.
+    /// The keys for decrypting secrets.
     pub secrets: Keys,
     samples: Mutex<Samples>,
     state: Mutex<State>,
 }
 
 impl AgentContext {
-    /// Knows nothing yet. `secrets` are opened with these keys; `look_after` begins to look after a pod.
+    /// Creates a context with empty state. `secrets` holds the keys for decrypting secrets, and `spawn_worker` starts a pod's
+    /// worker.
     pub fn new(setup: EngineConfig, ledger: Ledger, secrets: Keys, spawn_worker: fn(Arc<Self>, InstanceId)) -> Self {
         let runtimes = setup.drivers.runtimes.iter().map(|runtime| (runtime.info(), runtime));
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
@@ -159,22 +158,23 @@ impl AgentContext {
         }
     }
 
-    /// The state. Held for moments only.
+    /// Locks the agent's state. Hold the lock only briefly.
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().ignore_poison()
     }
 
-    /// What instances used lately. Held for moments only.
+    /// Locks the instances' recent usage samples. Hold the lock only briefly.
     pub fn samples(&self) -> MutexGuard<'_, Samples> {
         self.samples.lock().ignore_poison()
     }
 
-    /// Whether this server has the instance, or is told of it within so long.
+    /// Waits up to `timeout` for the instance to be known on this server, and returns whether it is.
     pub async fn wait_for_instance(&self, id: InstanceId, timeout: Duration) -> bool {
         self.wait_until(timeout, |state| state.pods.contains_key(&id)).await
     }
 
-    /// Whether the server with this key belongs to the cluster, or is said to within so long.
+    /// Waits up to `timeout` for the server with this key fingerprint to be listed as a cluster member, and returns whether it
+    /// is.
     pub async fn wait_for_member(&self, fingerprint: &str, timeout: Duration) -> bool {
         self.wait_until(timeout, |state| {
             state.assignment.as_ref().is_none_or(|assignment| assignment.network.mesh.admits(fingerprint))
@@ -200,13 +200,13 @@ impl AgentContext {
         self.runtimes.iter().find(|(own, _)| *own == kind).map(|(_, runtime)| Arc::clone(runtime))
     }
 
-    /// The runtime that has this pod, if the pod is here.
+    /// Returns the runtime that has this pod, or `None` if no runtime has it.
     pub fn runtime_of(&self, id: InstanceId) -> Option<Arc<dyn Runtime>> {
         let kind = self.lock().pods.get(&id).filter(|pod| pod.status.is_some()).map(|pod| pod.record.kind);
         kind.and_then(|kind| self.runtime(kind))
     }
 
-    /// Says, or no longer says, that something outside any pod is wrong.
+    /// Sets or clears a server-level problem in the report. `key` identifies the subsystem.
     pub fn set_problem(&self, key: &'static str, what: Option<String>) {
         let mut state = self.lock();
         let before = match what {
@@ -225,7 +225,7 @@ impl AgentContext {
         logs::tail(&directory, container, LAST_LINES).into_iter().map(|line| line.message).collect()
     }
 
-    /// Writes down what this server lives by.
+    /// Stores the assignment in the ledger. A failure is reported as a problem, and the write is retried later.
     pub async fn write_assignment(&self, assignment: &Arc<Assignment>) {
         let (ledger, written) = (self.ledger.clone(), Arc::clone(assignment));
         let result = Scope::blocking(move || ledger.write_assignment(&written).and_then(|()| ledger.flush_keys(&written))).await;
@@ -234,7 +234,7 @@ impl AgentContext {
         self.set_problem("ledger", failed);
     }
 
-    /// Writes down what the disk did not take before.
+    /// Retries the ledger writes that failed earlier, for example on a full disk.
     pub async fn retry_failed_writes(self: &Arc<Self>) {
         let owed = {
             let state = self.lock();
@@ -247,13 +247,13 @@ impl AgentContext {
         ids.into_iter().for_each(|id| self.wake_worker(id));
     }
 
-    /// What failed may work now: nobody waits any longer.
+    /// Retries the failed steps of all pods immediately, skipping their backoff.
     pub fn retry_now(self: &Arc<Self>) {
         self.lock().pods.values_mut().for_each(Pod::retry_now);
         self.wake_all_workers();
     }
 
-    /// Has every pod looked at that needs it.
+    /// Wakes the worker of every pod that has something to do.
     pub fn wake_all_workers(self: &Arc<Self>) {
         let now = base::env::timer();
         let state = self.lock();
@@ -266,7 +266,7 @@ impl AgentContext {
         }
     }
 
-    /// Has one pod looked at: by its worker, or a new one.
+    /// Wakes the pod's worker, or spawns one if there is none.
     pub fn wake_worker(self: &Arc<Self>, id: InstanceId) {
         let mut state = self.lock();
         let Some(pod) = state.pods.get_mut(&id) else { return };

@@ -1,4 +1,5 @@
-//! The engine: starts all that makes one state true, and is the door to it: an assignment in, a report out.
+//! The agent's engine. It starts the tasks that reconcile the server with its assignment, accepts new assignments and produces
+//! reports.
 
 pub mod context;
 pub mod ledger;
@@ -32,21 +33,21 @@ use wire::encryption::Keys;
 #[derive(Clone)]
 pub struct Engine(pub(crate) Arc<AgentContext>);
 
-/// Why there is no engine.
+/// An error that prevents the engine from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The ledger cannot be used.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// A component ended at once.
+    /// A start-up task failed.
     #[error("{0}")]
     Other(String),
 }
 
-/// Uploads are looked through so often.
+/// How often abandoned uploads are removed.
 const UPLOAD_EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Has uploads forgotten that came to nothing, for ever.
+/// Removes abandoned uploads periodically until shutdown.
 async fn expire_uploads(content: Arc<dyn Content>) -> Result<(), String> {
     loop {
         tokio::time::sleep(UPLOAD_EXPIRY_INTERVAL).await;
@@ -56,7 +57,8 @@ async fn expire_uploads(content: Arc<dyn Content>) -> Result<(), String> {
 }
 
 impl Engine {
-    /// Observes the server, then lives by what the ledger says. What runs is adopted, never restarted.
+    /// Observes the server's current state, then applies the assignment stored in the ledger. Running pods are adopted, never
+    /// restarted.
     pub async fn start(setup: EngineConfig, changed: ChangedReceiver) -> Result<Self, StartError> {
         let ledger = Ledger::open(setup.state_dir.join("ledger"))?;
         let (assignment, records) = (ledger.assignment()?.map(Arc::new), ledger.records()?);
@@ -77,8 +79,8 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Takes an assignment: refuses it, or writes it down and begins to make it true. One that a full disk does not take is lived by all
-    /// the same, and written down later.
+    /// Validates an assignment, stores it in the ledger and starts applying it. If the disk is full, the assignment is still
+    /// applied and is stored later.
     pub async fn assign(&self, assignment: Assignment) -> Result<(), AssignmentRejected> {
         let assignment = Arc::new(assignment);
         let held = self.0.lock().assignment.clone();
@@ -93,7 +95,7 @@ impl Engine {
         Ok(())
     }
 
-    /// This server belongs to no cluster any more: everything is stopped and removed, and the assignment forgotten.
+    /// Stops and removes all pods and deletes the stored assignment. Called when the server is no longer a cluster member.
     pub async fn clear_assignment(&self) -> Result<(), String> {
         let ledger = self.0.ledger.clone();
         Scope::blocking(move || ledger.remove_assignment()).await?.map_err(|e| e.to_string())?;
@@ -118,17 +120,17 @@ impl Engine {
         Scope::blocking(move || keys.current()).await.ok()?.ok()
     }
 
-    /// What this server is.
+    /// Returns the server's current report for the manager.
     pub fn report(&self) -> Report {
         report::report(&self.0.server, &self.0.lock(), base::env::timer())
     }
 
-    /// Wakes whenever the report may have changed.
+    /// Returns a receiver that wakes whenever the report may have changed.
     pub fn reports(&self) -> watch::Receiver<u64> {
         self.0.dirty.listen()
     }
 
-    /// Generation of the assignment it lives by; 0 for none.
+    /// Returns the generation of the current assignment, or 0 if there is none.
     pub fn generation(&self) -> u64 {
         self.0.lock().assignment.as_ref().map_or(0, |assignment| assignment.generation)
     }
@@ -142,14 +144,14 @@ impl Engine {
         state.track_assigned_pods();
     }
 
-    /// The server has been observed: names are handed on and workers begin.
+    /// Computes the boot order, publishes the DNS names and starts the pod workers. Called after the first observation.
     fn start_workers(&self) {
         self.0.lock().compute_boot_order(base::env::timer());
         outage::publish_names(&self.0);
         self.0.wake_all_workers();
     }
 
-    /// Starts what works for as long as the agent runs.
+    /// Starts the background components, which run for as long as the agent does.
     fn start_components(&self, changed: ChangedReceiver) {
         let (scope, ctx) = (&self.0.scope, || Arc::clone(&self.0));
         scope.component("observer", observe::run(ctx(), changed));
@@ -173,7 +175,7 @@ impl Engine {
             assignment.given.iter().map(|(key, given)| (key.clone(), given.version)).collect::<Vec<_>>()
         };
         if state.assignment.as_ref().is_some_and(|old| versions(old) != versions(&assignment)) {
-            // A program that could not be told of the texts before is given the new ones now.
+            // If notifying a container of the previous files failed, deliver the new files without waiting for the backoff.
             state.pods.values_mut().for_each(Pod::retry_now);
         }
         if state.assignment.as_ref().is_none_or(|old| old.volumes != assignment.volumes) {

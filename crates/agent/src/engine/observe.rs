@@ -1,4 +1,4 @@
-//! Looking at what is really there: at the start, whenever a runtime says that something changed, and now and then.
+//! Observes the actual state of pods: at start-up, whenever a runtime reports a change, and periodically.
 
 use crate::{
     engine::{context::AgentContext, ledger::PodRecord, runtime_events::ChangedReceiver, state::State},
@@ -17,14 +17,14 @@ use driver::runtime::{PodState, PodStatus};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// Looks are at most so far apart: a net below lost calls, never needed when all is well.
+/// The longest interval between observations. It is only a safety net for lost change notifications.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Looks are at least so far apart, so that a hundred ends are a few looks.
+/// The shortest interval between observations, so that many exits at once cause only a few observations.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 type Observed = BTreeMap<InstanceId, (ContainerKind, PodStatus)>;
 
-/// The first look, repeated until it works: without it the agent would take what runs for absent.
+/// Makes the first observation, retrying until it succeeds. Without it the agent would treat running pods as missing.
 pub async fn observe_at_startup(ctx: &Arc<AgentContext>) -> Result<(), String> {
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
     loop {
@@ -61,7 +61,7 @@ async fn observe(ctx: &Arc<AgentContext>) -> Result<Observed, String> {
     Ok(observed)
 }
 
-/// Looks for ever.
+/// Observes the pods after each change notification, and periodically, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(), String> {
     let mut wakes = changed.listen();
     let mut again = !changed.take_changed().is_empty();
@@ -89,7 +89,7 @@ pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(),
     }
 }
 
-/// Remembers what programs said last that have just ended badly, before anybody is told that they have.
+/// Records the last log lines of pods that have just exited with an error, before the exit is reported.
 async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
     let ended: Vec<(InstanceId, Name, bool)> = {
         let state = ctx.lock();
@@ -116,7 +116,8 @@ async fn capture_exit_logs(ctx: &Arc<AgentContext>, observed: &Observed) {
     }
 }
 
-/// Takes what was seen, except about pods that were being changed meanwhile: true when there were such.
+/// Applies an observation to the state. Pods that their workers changed in the meantime are skipped, and the result is true if
+/// there were any.
 fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeMap<InstanceId, u64>>) -> bool {
     let now = base::env::timer();
     let mut state = ctx.lock();
@@ -147,7 +148,7 @@ fn apply(ctx: &Arc<AgentContext>, mut observed: Observed, epochs: Option<&BTreeM
     skipped
 }
 
-/// One pod as it was seen. When that is news: the number of its run and how many checks begin.
+/// Applies one pod's observed status. If the status changed, returns the pod's run number and the number of checks to start.
 fn update(state: &mut State, id: InstanceId, status: Option<PodStatus>, now: Instant) -> Option<(u64, usize)> {
     let checks = state.desired(id).map(|told| new_trackers(&told, state, id)).unwrap_or_default();
     let pod = state.pods.get_mut(&id).filter(|pod| pod.status != status)?;

@@ -1,4 +1,4 @@
-//! The report: what this server says it is, computed from what the agent knows. Pure.
+//! Builds the server's report for the manager from the agent's state, without side effects.
 
 use crate::{
     engine::state::State,
@@ -18,13 +18,13 @@ use tokio::time::Instant;
 
 const AWAITS_ROLLING_RESTART: &str = "has its old files, and restarts with the new ones when the other instances answer";
 
-/// Everything the control plane is told.
+/// Builds the server's complete report.
 pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     let present = state.pods.iter().filter(|(id, _)| !state.is_gone(**id, now));
     Report {
         server: server.clone(),
         generation: state.assignment.as_ref().map_or(0, |assignment| assignment.generation),
-        // Whoever waits for a change waits for the files and links of containers too.
+        // Clients that wait for a change also wait for containers' projected files and network links.
         applied: if state.is_delivering(now)
             || state.is_joining(now)
             || state.assignment.as_ref().is_some_and(|assignment| state.gate.has_pending_changes(assignment))
@@ -48,7 +48,8 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     }
 }
 
-/// A new key of another server counts as accepted when the network has it and the assignment that names it is on the disk.
+/// Builds the WireGuard key report. Another server's new key counts as accepted once it is in the applied dataplane and the
+/// assignment that names it is on disk.
 fn keys(state: &State) -> KeyReport {
     let durable = state.applied.iter().filter(|_| !state.unwritten);
     KeyReport { own: state.keys, accepted: durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect() }
@@ -84,14 +85,15 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     }
 }
 
-/// Why what failed is not started again, if that is because it has been often enough.
+/// Returns an explanation if a failed pod is not restarted because it has reached its restart limit.
 fn restart_limit_message(state: &State, id: InstanceId, pod: &Pod, phase: Phase) -> Option<String> {
     let failed = phase == Phase::Exited && pod.status.as_ref()?.exit_code? != 0 && !pod.record.halted;
     let spent = failed && steps::is_restart_limit_reached(state.desired(id)?.template, &pod.record);
     spent.then(|| format!("started again {} times, and no more", pod.record.restarts()))
 }
 
-/// What went wrong last, as long as it matters: a step, a check, or the end of the program. Before a check, who waits for whom.
+/// Returns the pod's most relevant current error: that of a step, a check or the program's exit. A check's error is prefixed with
+/// the container that is waiting, if there is one.
 fn message(pod: &Pod) -> Option<String> {
     let waiting = || pod.waiting_containers().map(|(name, after)| after.reason(&format!("container {name}"))).next();
     let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::failure_message);
@@ -106,7 +108,7 @@ fn join(first: Option<String>, then: Option<String>) -> Option<String> {
     }
 }
 
-/// The last lines of a container that has ended badly, or whose checks fail.
+/// Returns the last lines of output of a container that exited with an error or whose checks are failing.
 fn last_lines(pod: &Pod) -> Vec<String> {
     if !pod.is_up() {
         return pod.exit_lines.clone();

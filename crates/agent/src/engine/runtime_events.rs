@@ -1,4 +1,5 @@
-//! How a runtime's "something changed" reaches the agent: a set of pods, so that any number of calls stays small.
+//! Carries change notifications from the runtimes to the agent. Changed pods are collected in a set, so memory use stays small
+//! however many notifications arrive.
 
 use api::primitives::name::InstanceId;
 use base::{supervise::Signal, sync::IgnorePoison as _};
@@ -8,21 +9,21 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The agent's end.
+/// The agent's end of the change notifications.
 pub struct ChangedReceiver {
     pods: Arc<Mutex<BTreeSet<InstanceId>>>,
     signal: Signal,
 }
 
-/// A pair made before the runtimes are: the callback is theirs, the receiver is [`crate::run`]'s. Several runtimes share
-/// one receiver: see [`ChangedReceiver::callback`].
+/// Creates a callback for a runtime and the matching receiver for [`crate::run`]. Call this before creating the runtimes. Use
+/// [`ChangedReceiver::callback`] to connect more runtimes to the same receiver.
 pub fn change_channel() -> (PodChanged, ChangedReceiver) {
     let receiver = ChangedReceiver { pods: Arc::default(), signal: Signal::new() };
     (receiver.callback(), receiver)
 }
 
 impl ChangedReceiver {
-    /// One more callback, for one more runtime.
+    /// Creates another callback that notifies this receiver.
     pub fn callback(&self) -> PodChanged {
         let (pods, signal) = (Arc::clone(&self.pods), self.signal.clone());
         Box::new(move |id| {
@@ -31,12 +32,12 @@ impl ChangedReceiver {
         })
     }
 
-    /// Pods that changed since the last call.
+    /// Returns the pods that changed since the last call, and clears the set.
     pub fn take_changed(&self) -> BTreeSet<InstanceId> {
         std::mem::take(&mut *self.pods.lock().ignore_poison())
     }
 
-    /// Wakes when there is something to take.
+    /// Returns a receiver that wakes whenever a pod has changed.
     pub fn listen(&self) -> tokio::sync::watch::Receiver<u64> {
         self.signal.listen()
     }

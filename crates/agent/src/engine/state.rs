@@ -1,4 +1,5 @@
-//! What the agent knows: told, seen and remembered, in one place. No effects here: transitions and questions only.
+//! The agent's in-memory state: the desired state, the observed state and the persisted records. It has only transitions and
+//! queries, and does no I/O.
 
 use crate::{
     engine::ledger::PodRecord,
@@ -35,52 +36,52 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Everything.
+/// The desired and observed state of this server, shared by the agent's tasks behind one lock.
 #[derive(Default)]
 pub struct State {
-    /// The assignment this server lives by.
+    /// The current assignment, or `None` before the first one.
     pub assignment: Option<Arc<Assignment>>,
-    /// Every pod that is told, here, or remembered.
+    /// Every pod that is assigned, observed on this server, or recorded in the ledger.
     pub pods: BTreeMap<InstanceId, Pod>,
-    /// Images that are here, complete.
+    /// The images that are completely present on this server.
     pub images: LocalImages,
-    /// The network that was last made, and when.
+    /// The dataplane that was last applied, and when.
     pub applied: Option<(Dataplane, Instant)>,
-    /// Its WireGuard keys, while they are being rotated.
+    /// This server's WireGuard keys during a key rotation.
     pub keys: Option<OwnKeys>,
-    /// When its surroundings were last looked at.
+    /// When the host was last scanned for ports that its own programs use.
     pub verified: Option<Instant>,
-    /// Generation that the network and the names are those of.
+    /// The generation of the assignment whose dataplane and DNS names have been applied.
     pub applied_generation: u64,
-    /// What is wrong outside any pod, by where.
+    /// The errors that do not belong to a pod, keyed by the component that reported them.
     pub problems: BTreeMap<&'static str, String>,
-    /// Ports that programs of the server had when last looked.
+    /// The ports that the host's own programs were using at the last scan.
     pub ports: Vec<HeldPort>,
-    /// The assignment is not on disk yet.
+    /// Whether the assignment still has to be written to the ledger.
     pub unwritten: bool,
-    /// Use of the server when last looked.
+    /// The server's latest measured resource usage.
     pub usage: ServerUsage,
-    /// Who comes up one after the other since the server started.
+    /// The order in which pods start after the server has booted.
     pub boot: Vec<BootEntry>,
-    /// Checks of what pods offer to others.
+    /// The health checks of the services that pods register in service discovery.
     pub service_checks: ServiceChecks,
-    /// What is known about volumes.
+    /// The status of local volumes, which decides whether the pods that mount them may run.
     pub gate: VolumeGate,
-    /// Backends that this server has taken out by itself while the manager is unreachable.
+    /// The backends that this server has removed on its own while the manager is unreachable.
     pub withheld: Withheld,
-    /// What other servers have answered during the current outage of the manager.
+    /// The responses of other servers during the current manager outage.
     pub peers: BTreeMap<Name, PeerRecord>,
 }
 
 impl State {
-    /// What the control plane says of a pod.
+    /// Returns a pod's desired state from the assignment.
     pub fn desired(&self, id: InstanceId) -> Option<Desired<'_>> {
         let assignment = self.assignment.as_ref()?;
         let pod = assignment.pods.get(&id)?;
         Some(Desired { pod, template: assignment.templates.get(&pod.template)?, file_sources: &assignment.given })
     }
 
-    /// The bridge is as it should be.
+    /// Whether the applied bridge matches the assignment.
     pub fn is_bridge_ready(&self) -> bool {
         match (&self.assignment, &self.applied) {
             (Some(assignment), Some((applied, _))) => dataplane::bridge(&assignment.network) == applied.bridge,
@@ -88,7 +89,7 @@ impl State {
         }
     }
 
-    /// Gives every pod that is told a place, with a new record if it has none.
+    /// Adds a state entry for each assigned pod that has none, and fills in the missing record fields of running pods.
     pub fn track_assigned_pods(&mut self) {
         let Some(assignment) = self.assignment.clone() else { return };
         for (id, pod) in assignment.pods.iter().filter(|(_, pod)| pod.wanted != Wanted::Stop) {
@@ -106,22 +107,23 @@ impl State {
         }
     }
 
-    /// Records that the disk did not take are to be written again: whose.
+    /// Marks the records whose last write failed for another write, and returns their pods' ids.
     pub fn requeue_failed_writes(&mut self) -> Vec<InstanceId> {
         self.pods.iter_mut().filter_map(|(id, pod)| pod.requeue_failed_write().then_some(*id)).collect()
     }
 
-    /// Somebody has failed for good and still runs.
+    /// Whether any pod has failed permanently but is still running.
     pub fn is_stopping_failed_pod(&self) -> bool {
         self.pods.values().any(|pod| pod.record.failed.is_some() && pod.is_up())
     }
 
-    /// How often each pod was changed by its worker.
+    /// Returns, for each pod, how many times its worker has changed it.
     pub fn epochs(&self) -> BTreeMap<InstanceId, u64> {
         self.pods.iter().map(|(id, pod)| (*id, pod.epoch)).collect()
     }
 
-    /// How far a pod's links are. One that joins a network, leaves it or gets another address has them looked at again.
+    /// Returns the state of a pod's network interfaces. They must be reconciled again after the pod joins or leaves a network or
+    /// gets another address.
     fn link_state(&self, id: InstanceId, pod: &Pod) -> LinkState {
         let told = self.desired(id).zip(self.assignment.as_ref());
         let changed = told.is_some_and(|(told, assignment)| {
@@ -132,13 +134,14 @@ impl State {
         if changed && pod.link() == LinkState::Ready { LinkState::Unverified } else { pod.link() }
     }
 
-    /// The bridges are there that a pod is to be on.
+    /// Whether the bridges of all the pod's networks exist.
     fn has_bridges(&self, id: InstanceId) -> bool {
         let joined = self.desired(id).map(|told| &told.pod.leases[..]).unwrap_or_default();
         let made = |lease: &Lease| {
             let wanted = self.assignment.as_ref().and_then(|assignment| assignment.networks.get(&lease.network));
             let applied = self.applied.as_ref().map(|(applied, _)| &applied.segments[..]).unwrap_or_default();
-            // What a bridge is follows from these two. Hundreds of pods ask this about hundreds of networks.
+            // A segment's number and subnet determine its bridge. Use a binary search, because hundreds of pods check hundreds of
+            // networks.
             let key = |segment: &Segment| (segment.number, segment.subnet);
             wanted.is_none_or(|wanted| applied.binary_search_by_key(&key(wanted), key).is_ok())
         };
@@ -148,7 +151,7 @@ impl State {
     fn observed<'a>(&'a self, id: InstanceId, pod: &'a Pod, now: Instant) -> Observed<'a> {
         let run = pod.status.as_ref().map(|status| status.state);
         Observed {
-            // Held still by ourselves and for a moment, it counts as running.
+            // A pod that the agent itself has frozen briefly, as for a commit, counts as running.
             run: if pod.held == Some(true) && run == Some(PodState::Frozen) { Some(PodState::Running) } else { run },
             exit_code: pod.status.as_ref().and_then(|status| status.exit_code),
             link: self.link_state(id, pod),
@@ -164,7 +167,7 @@ impl State {
         }
     }
 
-    /// The next step about a pod. Before the first assignment ever, nothing is done to anything.
+    /// Returns the next step for a pod. Before the first assignment, it is always to do nothing.
     pub fn next_step(&self, id: InstanceId, now: Instant) -> Step {
         let Some(pod) = self.pods.get(&id).filter(|_| self.assignment.is_some()) else {
             return Step::Idle;
@@ -183,22 +186,22 @@ impl State {
         }
     }
 
-    /// What the control plane says of a volume.
+    /// Returns a volume's entry in the assignment.
     pub fn volume(&self, name: &str) -> Option<&AssignedVolume> {
         self.assignment.as_ref()?.volumes.get(name)
     }
 
-    /// What its volumes do not let a pod do, and why.
+    /// Returns whether a pod's volumes block it from starting or from running, and the reason.
     pub fn volume_block(&self, id: InstanceId, now: Instant) -> Option<(Block, String)> {
         self.gate.block(self.assignment.as_ref()?, self.desired(id)?.template, now)
     }
 
-    /// The leases that a pod needs.
+    /// Returns the names of the volume leases that a pod needs in order to run.
     pub fn leases(&self, id: InstanceId) -> BTreeSet<String> {
         self.assignment.as_ref().zip(self.desired(id)).map(|(all, told)| gate::leases(all, told.template)).unwrap_or_default()
     }
 
-    /// The step that its volumes allow instead.
+    /// Adjusts `step` to the state of the pod's volumes, which may delay a start or force a stop.
     fn apply_volume_gate(&self, id: InstanceId, pod: &Pod, step: Step, now: Instant) -> Step {
         let Some(told) = self.desired(id).filter(|told| told.template.volumes().next().is_some()) else { return step };
         let block = self.volume_block(id, now).map(|(block, _)| block);
@@ -213,13 +216,13 @@ impl State {
         }
     }
 
-    /// Is somebody being given new files? What could not be told of them once counts no more.
+    /// Whether any pod is due to receive updated projected files. A pod whose delivery has already failed does not count.
     pub fn is_delivering(&self, now: Instant) -> bool {
         let given = self.pods.iter().filter(|(_, pod)| pod.record.given.as_ref().is_some_and(|given| !given.is_empty()));
         given.into_iter().any(|(id, _)| self.next_step(*id, now) == Step::Deliver)
     }
 
-    /// Is somebody joining a network, or leaving one, as it runs? One that has failed and waits to try again does not count.
+    /// Whether any running pod is joining or leaving a network. A pod that has failed and is waiting to retry does not count.
     pub fn is_joining(&self, now: Instant) -> bool {
         let runs = |pod: &Pod| {
             pod.retries_in(&Step::Link, now).is_none()
@@ -229,7 +232,7 @@ impl State {
         up.any(|(id, pod)| pod.link() == LinkState::Ready && self.link_state(*id, pod) != LinkState::Ready)
     }
 
-    /// How long a pod still has to wait for those that come up before it.
+    /// Returns how long a pod must still wait for the pods before it in the boot order.
     fn boot_delay(&self, id: InstanceId, now: Instant) -> Option<Duration> {
         boot_order::remaining_wait(&self.boot, id, |other| match self.pods.get(&other) {
             Some(pod) if pod.is_up() => PredecessorState::Up(pod.age(now)),
@@ -238,13 +241,13 @@ impl State {
         })
     }
 
-    /// Whether it shall run and does not.
+    /// Whether the pod should run but has not started yet.
     fn is_starting(&self, id: InstanceId, pod: &Pod, now: Instant) -> bool {
         use Step::{AwaitNetwork, Link, Pull, Run};
         matches!(steps::next_step(self.desired(id), &self.observed(id, pod, now)), Pull(_) | Link | Run | AwaitNetwork)
     }
 
-    /// The server has just been looked at for the first time: puts in order who is to come up one after the other.
+    /// Computes the order in which pods start after a boot. It is called after the first observation of the server.
     pub fn compute_boot_order(&mut self, now: Instant) {
         let rules = |id: InstanceId| self.desired(id).and_then(|told| told.template.containers.first()).map(|c| &c.system);
         let starting = self.pods.iter().filter(|(id, pod)| self.is_starting(**id, pod, now));
@@ -252,10 +255,11 @@ impl State {
             boot_order::boot_order(starting.filter_map(|(id, pod)| Some((*id, pod.record.display.as_str(), rules(*id)?))));
     }
 
-    /// Where a pod stands.
+    /// Returns the phase to report for a pod.
     pub fn phase(&self, id: InstanceId, pod: &Pod, now: Instant) -> Phase {
         if pod.acting && pod.record.failed.is_some() {
-            // It was judged while it was being started: only when that has been ended as well, it has failed and stays so.
+            // The pod was marked as failed while it was starting. Report `Failed` only when that start has been stopped too, so
+            // that the phase is final.
             return Phase::Stopping;
         }
         if matches!(self.apply_volume_gate(id, pod, Step::Idle, now), Step::StopForRestart(_)) {
@@ -264,7 +268,7 @@ impl State {
         steps::phase(self.desired(id), &self.observed(id, pod, now), pod.work_started)
     }
 
-    /// Pods that are wanted gone and have left nothing: not part of a report.
+    /// Whether a pod is no longer wanted and has been cleaned up completely. Such a pod is left out of reports.
     pub fn is_gone(&self, id: InstanceId, now: Instant) -> bool {
         self.desired(id).is_none_or(|told| told.pod.wanted != Wanted::Run) && matches!(self.next_step(id, now), Step::Forget)
     }

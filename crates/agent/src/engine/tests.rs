@@ -1,4 +1,5 @@
-//! Through one door: an assignment in; the fakes' state and the report out. Time is paused, and passes when all wait.
+//! Tests the engine through its public interface: an assignment goes in, and the fakes' state and the report are checked. Time is
+//! paused, and advances when all tasks are idle.
 
 use super::*;
 use crate::testing::{
@@ -196,7 +197,7 @@ async fn the_pause_before_a_restart_doubles_and_is_short_again_after_a_steady_ru
     assert_eq!(agent.instance(POD_ID).unwrap().restarts, 5);
 }
 
-/// Ends the program: how long until it runs again.
+/// Simulates the program exiting, and returns how long it takes to be restarted.
 async fn measure_restart_delay(bed: &TestBed, agent: &Agent) -> Duration {
     let pid = bed.runtime.pid(POD_ID);
     bed.runtime.simulate_exit(POD_ID, Some(0));
@@ -328,7 +329,7 @@ async fn health_follows_the_check() {
     agent.wait_until(POD_ID, "healthy again", |report| report.health == Health::Healthy).await;
 }
 
-/// A container with one probe, which commands answer with this exit code from now on.
+/// Returns an edit that adds command probes to the container. From now on, commands exit with the value of `code`.
 fn with_probes(bed: &TestBed, code: &Arc<AtomicU32>, probes: fn(HealthCheck) -> Probes) -> impl Fn(&mut Assignment) + use<> {
     let answer = Arc::clone(code);
     bed.runtime.set_script(Box::new(move |_, _| (answer.load(std::sync::atomic::Ordering::Relaxed) as i32, Vec::new())));
@@ -351,7 +352,7 @@ async fn a_failed_liveness_probe_starts_it_again_in_place_whatever_its_policy() 
     let again = agent.wait_until(POD_ID, "started again", |report| report.restarts == 1 && report.phase == Phase::Running).await;
     assert_ne!(again.pid, first.pid);
     assert_eq!(again.health, Health::Healthy);
-    // For ever, with growing pauses, which say why.
+    // Restarts continue indefinitely with a growing backoff, and the report gives the reason.
     let waits = agent.wait_until(POD_ID, "pauses", |report| report.phase == Phase::BackOff).await;
     assert_eq!(waits.message.as_deref(), Some("liveness probe: command check exited with code 1"));
     code.store(0, std::sync::atomic::Ordering::Relaxed);
@@ -418,7 +419,7 @@ async fn a_container_starts_when_its_dependency_is_healthy_even_after_an_agent_r
     code.store(0, Relaxed);
     agent.wait_until(POD_ID, "all are healthy", |report| report.health == Health::Healthy && report.message.is_none()).await;
     assert_eq!((bed.runtime.faults.count("ensure"), bed.runtime.faults.count("proceed")), (1, 1));
-    // A restart goes the same way.
+    // A restart follows the same start order.
     code.store(1, Relaxed);
     agent
         .assign(2, |assignment| {
@@ -452,7 +453,7 @@ async fn the_restart_limit_survives_an_agent_restart() {
     let next = bed.agent().await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(bed.runtime.faults.count("ensure"), 3);
-    // Who asks for it gets as many again.
+    // A restart requested by the user resets the restart count.
     next.assign(2, |assignment| {
         few(assignment);
         assignment.pods.get_mut(&POD_ID).unwrap().restarts = 1;
@@ -516,7 +517,7 @@ async fn what_happened_while_no_agent_was_there_is_found() {
     let next = bed.agent().await;
     let report = next.wait_for_phase(POD_ID, Phase::Exited).await;
     assert_eq!(report.exit_code, Some(5));
-    // The machine went down under the other: it goes on, whatever its policy.
+    // The second pod has no exit code, as after a machine crash, so it is restarted whatever its policy.
     next.wait_for_phase(InstanceId(2), Phase::Running).await;
     next.assign(2, |assignment| assignment.pods.clear()).await;
     next.wait_until_gone(POD_ID).await;
@@ -615,7 +616,7 @@ async fn limits_change_while_it_runs_and_the_report_says_which_hold() {
     let after = agent.wait_until(POD_ID, "other limits", |report| report.limits == [other.clone()]).await;
     assert_eq!((after.pid, after.message), (first.pid, None));
     assert_eq!(bed.runtime.pods()[&POD_ID].0.containers[0].limits, other);
-    // The next agent knows which hold, and has nothing to do, once that is written.
+    // Once the ledger records the applied limits, the next agent does not apply them again.
     let written = bed.directory.path().join("ledger/pods/1.json");
     let knows = || std::fs::read_to_string(&written).is_ok_and(|text| text.contains("\"pids\":7"));
     let pause = || std::thread::sleep(std::time::Duration::from_millis(1));
@@ -684,7 +685,7 @@ async fn after_a_reboot_pods_start_in_autostart_order() {
     assert!((6000..7500).contains(&last), "{last}");
 }
 
-/// Holds the next call of `verb`. `first` leads to that call, and `second` arrives while it is held.
+/// Blocks the next driver call of `verb`. The `first` assignment triggers that call, and `second` arrives while it is blocked.
 async fn assign_during_call(bed: &TestBed, agent: &Agent, verb: &str, [first, second]: [Assignment; 2]) {
     let faults = &bed.runtime.faults;
     faults.delay(verb, Duration::from_secs(60));

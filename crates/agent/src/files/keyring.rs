@@ -1,7 +1,7 @@
-//! Keeps this server's keys of secrets equal to those that its assignment names.
+//! Keeps this server's keys for decrypting secrets in line with those that its assignment names.
 //!
-//! A new key is saved before the assignment that needs it, and an old one is deleted after the assignment without it. So a server that starts
-//! without its manager can open what it has, and a rotation need not wait for it.
+//! A new key is saved before the assignment that needs it, and an old key is deleted after the first assignment without it is
+//! stored. A server that starts without its manager can therefore decrypt its secrets, and a key rotation need not wait for it.
 
 use crate::engine::context::AgentContext;
 use api::{

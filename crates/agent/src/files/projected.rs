@@ -1,6 +1,7 @@
-//! Files that containers are given: which there are, where they lie, and who has to be told of a change. Pure.
+//! Computes, without side effects, which projected files (configs, secrets and inline texts) a container has, where they are
+//! stored and which containers to notify of a change.
 //!
-//! Each is a file on the server that only memory holds, mounted at its place in the container. See [`crate::deliver`].
+//! Each file is on a tmpfs on the server and is mounted into the container. [`crate::deliver`] writes them.
 
 use api::{
     assignment::ProjectedContent,
@@ -13,17 +14,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a pod has been given: versions by source, as in [`api::assignment::Assignment::given`].
+/// The versions of a pod's projected files, keyed by source as in [`api::assignment::Assignment::given`].
 pub type FileVersions = BTreeMap<String, u64>;
 
-/// The version of a file that may have been written, or whose program may not have been told.
+/// The version recorded for a file during a delivery, when it is uncertain whether the file was written and the container
+/// notified.
 const UNKNOWN: u64 = u64::MAX;
 
 fn source_keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
     container.files.iter().filter_map(|file| file.from.key())
 }
 
-/// What a pod is to be given now.
+/// Returns the versions of the projected files that a pod should have now.
 pub fn versions(template: &PodTemplate, given: &BTreeMap<String, ProjectedContent>) -> FileVersions {
     let all = template.containers.iter().flat_map(source_keys);
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
@@ -35,19 +37,20 @@ pub fn in_progress_versions(had: &FileVersions, has: &FileVersions) -> FileVersi
     had.keys().chain(has.keys()).map(|key| (key.clone(), version(key))).collect()
 }
 
-/// Those of a pod's versions whose change restarts it.
+/// Returns the versions in `had` of those files whose change restarts the pod.
 pub fn restart_versions(template: &PodTemplate, had: &FileVersions) -> FileVersions {
     let all = template.containers.iter().filter(|container| container.on_change == OnChange::Restart).flat_map(source_keys);
     all.filter_map(|key| had.get(&key).map(|version| (key, *version))).collect()
 }
 
-/// Containers that have to be told when the pod has these versions and is to have those.
+/// Returns the containers to notify when the pod's files change from the versions `had` to `has`.
 pub fn containers_to_notify<'a>(template: &'a PodTemplate, had: &FileVersions, has: &FileVersions) -> Vec<&'a ContainerTemplate> {
     let changed = |container: &&ContainerTemplate| source_keys(container).any(|key| had.get(&key) != has.get(&key));
     template.containers.iter().filter(changed).collect()
 }
 
-/// What of a container's files is mounted where: each file by itself, but those of a folder together.
+/// Returns the mounts for a container's projected files. A projected directory is mounted as a whole, and every other file
+/// individually.
 pub fn mounts(container: &ContainerTemplate, directory: &Path) -> Vec<MountRun> {
     let own = directory.join(container.name.as_str());
     let alone =
@@ -57,7 +60,7 @@ pub fn mounts(container: &ContainerTemplate, directory: &Path) -> Vec<MountRun> 
     container.folders.iter().map(String::as_str).chain(alone).map(mount).collect()
 }
 
-/// Where a file is on the server.
+/// Returns the host path of a projected file.
 pub fn host_path(container: &ContainerTemplate, directory: &Path, path: &str) -> PathBuf {
     let own = directory.join(container.name.as_str());
     match split_projected_dir(container, path) {

@@ -1,5 +1,5 @@
-//! Gives containers their files: configs, secrets and texts of templates. A file is written in place, so that a container which has it
-//! sees the new text, and then its program is told.
+//! Writes containers' projected files: configs, secrets and inline texts from templates. A file is updated in place, so that a
+//! container that has it mounted sees the new content. The container's process is then notified.
 
 use crate::{
     engine::context::AgentContext,
@@ -31,13 +31,13 @@ use std::{
 };
 use wire::encryption::Keys;
 
-/// Below the run directory.
+/// The directory for projected files, inside the run directory.
 pub const PROJECTED_DIR: &str = "given";
-/// Below the state directory: what secrets are opened with.
+/// The file in the state directory that holds the keys for decrypting secrets.
 pub const SECRETS_KEY_FILE: &str = "secrets.key";
-/// Memory that all files together may take.
+/// The mount options of the tmpfs. The size limits all projected files together.
 const TMPFS_OPTIONS: &str = "mode=700,size=256m";
-/// How long the command after a change may take.
+/// The timeout for the command that a container runs after its files have changed.
 const ON_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file to be written.
@@ -47,7 +47,7 @@ struct PendingFile {
     text: ProjectedText,
 }
 
-/// The files of a pod, to be written, and what is then known of it.
+/// The projected files to write for a pod, the containers to notify, and the versions that the pod has afterwards.
 pub struct Delivery {
     files: Vec<PendingFile>,
     directories: Vec<PathBuf>,
@@ -55,14 +55,15 @@ pub struct Delivery {
     versions: FileVersions,
 }
 
-/// A container that is to be told.
+/// A container to notify of changed files, and how.
 struct Notification {
     container: Name,
     action: OnChange,
 }
 
 impl Delivery {
-    /// What is to be delivered to a pod that has these versions; None: it does not run yet.
+    /// Plans the delivery to a pod that currently has the versions `current`. With `None` the pod is not running yet, and no
+    /// container is notified.
     pub fn new(told: Desired<'_>, current: Option<&FileVersions>, directory: &Path) -> Self {
         let versions = versions(told.template, told.file_sources);
         let one = |container: &ContainerTemplate| Notification {
@@ -91,7 +92,7 @@ impl Delivery {
         Self { files: files.collect(), directories: own.map(|mount| mount.source).collect(), notifications, versions }
     }
 
-    /// Writes the files, and removes those of folders that are none any more. On a thread that may block.
+    /// Writes the files, and deletes files that no longer belong in the projected directories. This blocks.
     pub fn write(&self, keys: &Keys) -> Result<(), DriverError> {
         let failed = |error: io::Error| DriverError::retryable(format!("files cannot be given: {error}"));
         for folder in &self.directories {
@@ -122,7 +123,8 @@ fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
     base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is no Base64".to_owned())
 }
 
-/// Whoever has it open or mounted reads the new text. At no moment the file is empty, or longer than both.
+/// Overwrites a file in place, so that processes that have it open or mounted see the new text. The file is never empty in
+/// between, nor longer than the longer of the old and new texts.
 fn write_in_place(place: &Path, file: &ProjectedFile, text: &[u8]) -> io::Result<()> {
     if let Some(parent) = place.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
@@ -130,7 +132,7 @@ fn write_in_place(place: &Path, file: &ProjectedFile, text: &[u8]) -> io::Result
     let mut to = File::options().write(true).create(true).truncate(false).mode(0o600).open(place)?;
     fchown(&to, Some(file.uid), Some(file.gid))?;
     to.set_permissions(fs::Permissions::from_mode(file.mode))?;
-    // The room is taken first, so that a full tmpfs leaves the old text whole.
+    // Allocate the space first, so that a full tmpfs leaves the old text intact.
     if !text.is_empty() {
         fallocate(&to, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, (text.len() as u64).cast_signed())?;
     }
@@ -138,7 +140,7 @@ fn write_in_place(place: &Path, file: &ProjectedFile, text: &[u8]) -> io::Result
     to.set_len(text.len() as u64)
 }
 
-/// Gives a running pod its new files, and tells its programs.
+/// Writes a running pod's new files and notifies its containers.
 pub async fn deliver(ctx: &Arc<AgentContext>, id: InstanceId, delivery: Delivery) -> Result<FileVersions, DriverError> {
     let own = Arc::clone(ctx);
     let delivery = Scope::blocking(move || delivery.write(&own.secrets).map(|()| delivery));
@@ -153,7 +155,7 @@ pub async fn deliver(ctx: &Arc<AgentContext>, id: InstanceId, delivery: Delivery
 
 async fn notify_container(ctx: &Arc<AgentContext>, id: InstanceId, container: &Name, what: &OnChange) -> Result<(), String> {
     match what {
-        // A restart is a step of its own.
+        // A restart is handled as a separate step.
         OnChange::Nothing | OnChange::Restart => Ok(()),
         OnChange::Signal(signal) => {
             let number = base::signals::number(signal).ok_or_else(|| format!("{signal:?} is not a signal"))?;
@@ -167,21 +169,21 @@ async fn notify_container(ctx: &Arc<AgentContext>, id: InstanceId, container: &N
     }
 }
 
-/// Makes the directory of these files below the run directory, in memory only: secrets are never on a disk, whatever the run directory is on.
-/// To be called before an agent runs.
+/// Creates the directory for projected files in the run directory and mounts a tmpfs on it, so that secrets never reach a disk
+/// whatever the run directory is on. Call this before running an agent.
 pub fn mount_projected_tmpfs(run_dir: &Path) -> io::Result<()> {
     let directory = &run_dir.join(PROJECTED_DIR);
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let above = directory.parent().unwrap_or(directory);
     if fs::metadata(directory)?.dev() != fs::metadata(above)?.dev() {
-        // A former agent has made it, and containers have files of it.
+        // A previous agent mounted it, and containers may be using files in it.
         return Ok(());
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), directory, Some("tmpfs"), flags, Some(TMPFS_OPTIONS)).map_err(io::Error::from)
 }
 
-/// Removes the files of a pod. Nothing there is fine.
+/// Removes a pod's projected files, if there are any.
 pub fn remove(directory: &Path, id: InstanceId) {
     if let Err(error) = fs::remove_dir_all(directory.join(id.to_string()))
         && error.kind() != io::ErrorKind::NotFound
@@ -190,7 +192,7 @@ pub fn remove(directory: &Path, id: InstanceId) {
     }
 }
 
-/// Removes the files of pods that are not known any more.
+/// Removes the projected files of all pods that are not in `known`.
 pub fn remove_unknown(directory: &Path, known: &BTreeSet<InstanceId>) {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<InstanceId>().ok());

@@ -1,4 +1,4 @@
-//! Files of a container that was made and never started, so that `cp` reads and changes them as those of one that was stopped.
+//! Creates the files of a container that has never been started, so that `cp` can treat it like a stopped container.
 
 use crate::{
     engine::context::AgentContext,
@@ -15,7 +15,7 @@ use api::{
 use driver::{DriverError, runtime::PodRun};
 use std::{path::PathBuf, sync::Arc};
 
-/// Gives the pod its files, its images first. One that has files is left alone. On a thread that may block.
+/// Fetches the pod's images and creates its files, unless it already has files. This blocks.
 pub fn ensure_files(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<()> {
     if ctx.runtime_of(id).is_some() {
         return Ok(());
@@ -25,7 +25,7 @@ pub fn ensure_files(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<()> {
         return Ok(());
     }
     fetch_images(ctx, id)?;
-    // Its namespace is made when it is started.
+    // The network namespace is only created when the pod starts.
     let (run, runtime) = action::pod_run(ctx, &ctx.lock(), id, PathBuf::new()).map_err(failed)?;
     create_mount_sources(ctx, &run).map_err(failed)?;
     let status = runtime.prepare(&run).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Health: what the results of checks amount to. Pure; they are tried by [`crate::probe`].
+//! Derives a pod's health from the results of its checks, without side effects. [`crate::probe`] runs the checks.
 
 pub mod probe;
 pub mod service_probe;
@@ -12,54 +12,52 @@ use api::{
 use driver::runtime::{PodStatus, StartState};
 use std::time::Duration;
 
-/// What a check is for.
+/// The purpose of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// All of it: while it fails nothing leads to an instance, and in the end that is replaced.
+    /// A general health check. While it fails the instance is out of DNS and routes, and it is eventually replaced.
     Health,
-    /// Says when the others may begin, once, and that a start has failed.
+    /// A startup probe. The container's other checks wait until it has passed once, and its failure counts as a failed start.
     Startup,
-    /// Says whether names and ports lead there.
+    /// A readiness probe, which decides whether DNS names and published ports route to the instance.
     Readiness,
-    /// Says that only a new start helps.
+    /// A liveness probe, whose failure restarts the pod.
     Liveness,
 }
 
-/// One check of one container and what its results amount to so far.
+/// Tracks the results of one check of one container.
 #[derive(Clone, Debug)]
 pub struct Tracker {
-    /// Which container.
     pub container: Name,
-    /// What for.
     pub role: Role,
-    /// What is tried, and how often.
+    /// The probe to run, with its interval and retry settings.
     pub check: HealthCheck,
-    /// Verdict.
+    /// The health according to the results so far.
     pub state: Health,
-    /// Why the last try failed.
+    /// Why the last attempt failed.
     pub error: Option<String>,
-    /// The container's last lines of output, while tries fail.
+    /// The container's last lines of output, recorded while the check is failing.
     pub lines: Vec<String>,
     failures: u32,
     ever_passed: bool,
-    /// Tries began so long after the start.
+    /// The time from the start of the pod until this check became active.
     start_offset: Duration,
 }
 
 impl Tracker {
-    /// Before the first try; `healthy`: a former agent saw it pass.
+    /// Creates a tracker without results. `healthy` means that a previous agent saw the check pass.
     pub fn new(container: Name, role: Role, check: HealthCheck, healthy: bool) -> Self {
         let state = if healthy { Health::Healthy } else { Health::Starting };
         let start_offset = Duration::ZERO;
         Self { container, role, check, state, error: None, lines: Vec::new(), failures: 0, ever_passed: healthy, start_offset }
     }
 
-    /// Nothing is left to find out: it has started.
+    /// Returns whether this is a startup probe that has passed and need not run again.
     pub fn is_finished(&self) -> bool {
         self.role == Role::Startup && self.state == Health::Healthy
     }
 
-    /// Why the last try failed, and whose it was.
+    /// Returns the error of the last attempt, prefixed with the kind of probe.
     pub fn failure_message(&self) -> Option<String> {
         let error = self.error.as_ref()?;
         Some(match self.role {
@@ -70,10 +68,10 @@ impl Tracker {
         })
     }
 
-    /// Takes one result, so long after the start. True when the verdict changed.
+    /// Records a result obtained `since_start` after the pod started, and returns whether the health changed.
     ///
-    /// Tries of a container that was never healthy come much more often than `interval`, so it is given the time that
-    /// `retries` tries at that interval would take, after its start period, before it is called unhealthy.
+    /// A container that has never been healthy is probed much more often than `interval`. It therefore only becomes unhealthy
+    /// after its start period plus the time that `retries` attempts would take at the normal interval.
     pub fn record(&mut self, result: Result<(), String>, since_start: Duration) -> bool {
         let before = self.state;
         match result {
@@ -93,9 +91,10 @@ impl Tracker {
         self.state != before
     }
 
-    /// Time until the next try, so long after the start. However rare the first ones shall be, one comes when the time to start is over.
+    /// Returns the delay until the next attempt. However long the start interval is, an attempt is made within one normal
+    /// interval of the end of the start period.
     pub fn next_delay(&self, since_start: Duration) -> Duration {
-        // Nobody waits for a first sign of life.
+        // Nothing waits for a liveness probe's first success, so it never uses the faster start interval.
         if self.ever_passed || self.role == Role::Liveness {
             self.check.interval.duration()
         } else {
@@ -111,7 +110,7 @@ impl Tracker {
     }
 }
 
-/// A tracker for each check of a pod, but for those of containers that end while it goes on.
+/// Creates a tracker for each check of a pod, skipping containers that are expected to exit while the pod keeps running.
 pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
     let of = |container: &ContainerTemplate| {
         let probes = &container.probes;
@@ -127,7 +126,8 @@ pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
     template.containers.iter().filter(|container| !template.ends_early(container)).flat_map(of).collect()
 }
 
-/// The verdict on a pod that runs: the worst of its checks; healthy without any. Of one that is only not ready, nothing else is wrong.
+/// Returns the health of a running pod: the worst result of its checks, or healthy if it has none. `Unready` means that only a
+/// readiness probe is failing.
 pub fn pod_health(trackers: &[Tracker]) -> Health {
     let any = |role, state| trackers.iter().any(|tracker| tracker.role == role && tracker.state == state);
     match () {
@@ -140,30 +140,31 @@ pub fn pod_health(trackers: &[Tracker]) -> Health {
     }
 }
 
-/// Whether one container is healthy, for others that wait for that.
+/// Returns whether one container is healthy, so that the containers that wait for it can start. Liveness probes are ignored.
 pub fn is_healthy(trackers: &[Tracker], container: &Name) -> bool {
     let mut own = trackers.iter().filter(|tracker| tracker.container == *container && tracker.role != Role::Liveness);
     own.all(|tracker| tracker.state == Health::Healthy)
 }
 
-/// Whether a pod has shown that it works: by checks that pass, all of them, and not by having none.
+/// Returns whether the pod has at least one check and all its checks pass.
 pub fn all_passing(trackers: &[Tracker]) -> bool {
     !trackers.is_empty() && trackers.iter().all(|tracker| tracker.state == Health::Healthy)
 }
 
-/// Why only a new start helps a pod, if that is so.
+/// Returns the error of a failed startup or liveness probe, which requires the pod to be restarted.
 pub fn restart_reason(trackers: &[Tracker]) -> Option<String> {
     let causes_restart = |tracker: &&Tracker| matches!(tracker.role, Role::Startup | Role::Liveness);
     trackers.iter().filter(causes_restart).find(|tracker| tracker.state == Health::Unhealthy).and_then(Tracker::failure_message)
 }
 
-/// Whether a check is not tried yet, since its container has not started.
+/// Returns whether a check must wait because its container's startup probe has not passed yet.
 pub fn awaits_startup(trackers: &[Tracker], one: &Tracker) -> bool {
     let starts = |other: &Tracker| other.role == Role::Startup && other.container == one.container && !other.is_finished();
     one.role != Role::Startup && trackers.iter().any(starts)
 }
 
-/// This check has another verdict. If it says that its container has started, the time of the others begins.
+/// Handles a health change of the check at `index`. If that is a startup probe that has passed, the container's other checks
+/// count their time from `age`.
 pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Duration) {
     let Some(started) = trackers.get(index).filter(|tracker| tracker.is_finished()).map(|tracker| tracker.container.clone())
     else {
@@ -172,7 +173,7 @@ pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Durat
     trackers.iter_mut().filter(|tracker| tracker.container == started).for_each(|tracker| tracker.start_offset = age);
 }
 
-/// The time of each container's checks begins when it has begun.
+/// Makes each container's checks count their time from the start of that container rather than of the pod.
 pub fn update_start_offsets(trackers: &mut [Tracker], status: &PodStatus) {
     for tracker in trackers {
         if let (Some(StartState::Begun(at)), Some(started)) = (status.turns.get(&tracker.container), status.started) {
@@ -314,7 +315,7 @@ mod tests {
         assert!(all[0].record(Ok(()), started) && all[0].is_finished());
         activate_after_startup(&mut all, 0, started);
         assert!(!all.iter().any(|one| awaits_startup(&all, one)));
-        // One interval and one retry: five seconds of patience.
+        // With one retry at a five-second interval, the probe may fail for five seconds.
         assert!(!all[2].record(failed(), started + Duration::from_secs(4)));
         assert!(all[2].record(failed(), started + Duration::from_secs(5)));
         assert!(!all_passing(&all) && restart_reason(&all).is_some());

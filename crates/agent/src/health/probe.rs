@@ -1,4 +1,4 @@
-//! Trying checks: each by a task of its own, for as long as the run of a pod lasts that it is about.
+//! Runs health checks. Each check has its own task, which lasts for one run of the pod.
 
 use crate::{
     engine::context::AgentContext,
@@ -23,7 +23,8 @@ use tokio::{net::TcpStream, time::timeout};
 
 /// The number of bytes of a response body that are searched for the expected text.
 const MAX_BODY_BYTES: usize = 64 * 1024;
-/// Output is looked at this often while tries fail: most containers fail their first ones, and nobody wants to know.
+/// How often the container's output is read while a check is failing. The first read is delayed by this too, because most
+/// containers fail their first attempts.
 const LOG_CAPTURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One check of one run of a pod.
@@ -34,32 +35,31 @@ struct Check {
     index: usize,
 }
 
-/// What a try needs to know.
+/// The plan for one attempt of a check.
 struct NextAttempt {
-    /// What to try; None while the pod is held still.
+    /// The target to probe, or `None` while the pod is frozen or the check has to wait.
     target: Option<Target>,
-    /// Time until the next.
+    /// The delay until the following attempt.
     pause: Duration,
 }
 
-/// Whom to try how.
+/// A check together with the container that it probes.
 pub struct Target {
-    /// Where the pod is.
+    /// The pod's IP address.
     pub address: Ipv4Addr,
-    /// Which container.
+    /// The container in which a command check runs.
     pub container: Name,
-    /// What is tried.
     pub check: HealthCheck,
 }
 
-/// Starts the checks of a run that has just begun, or was adopted.
+/// Starts the checks of a run that has just started or was adopted.
 pub fn start(ctx: &Arc<AgentContext>, id: InstanceId, run: u64, count: usize) {
     for index in 0..count {
         ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index }));
     }
 }
 
-/// Tries it for as long as its run lasts.
+/// Runs one check repeatedly until the pod's run ends.
 async fn run_check(ctx: Arc<AgentContext>, check: Check) {
     let mut failing = None;
     while let Some(round) = check.next_attempt(&ctx) {
@@ -91,7 +91,7 @@ async fn last_lines(ctx: &Arc<AgentContext>, id: InstanceId, container: Name) ->
 }
 
 impl Check {
-    /// What shall be tried next; None once that run is over.
+    /// Returns the plan for the next attempt, or `None` once the run has ended or the check is finished.
     fn next_attempt(self, ctx: &AgentContext) -> Option<NextAttempt> {
         let state = ctx.lock();
         let pod = state.pods.get(&self.id).filter(|pod| pod.run == self.run && pod.is_up())?;
@@ -112,7 +112,7 @@ impl Check {
         Some(NextAttempt { target: tried.then(|| target(tracker)).flatten(), pause })
     }
 
-    /// Notes why a try failed, if it did, and the last lines of output when they were looked at.
+    /// Records the result of an attempt, and the container's last lines of output if they were read.
     fn record_result(self, ctx: &Arc<AgentContext>, result: Result<(), String>, lines: Option<Vec<String>>) {
         let now = base::env::timer();
         let mut state = ctx.lock();
@@ -133,13 +133,13 @@ impl Check {
         drop(state);
         if news {
             ctx.dirty.wake();
-            // Its record may have to be written.
+            // The pod's record may have to be written.
             ctx.wake_worker(self.id);
         }
     }
 }
 
-/// Tries it once.
+/// Runs a probe once.
 pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
     let _permit = ctx.probes.acquire().await;
     let most = target.check.timeout.duration();
@@ -222,7 +222,7 @@ fn check_status_code(code: u16) -> Result<(), String> {
     if (200..=399).contains(&code) { Ok(()) } else { Err(format!("status {code}")) }
 }
 
-/// Healthy on 200 to 399, as [`Probe::Http`] says.
+/// Accepts a status line with a code from 200 to 399, as documented for [`Probe::Http`].
 fn check_status_line(answer: &[u8]) -> Result<(), String> {
     let line = String::from_utf8_lossy(answer.split(|byte| *byte == b'\n').next().unwrap_or_default()).trim().to_owned();
     let code = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)).and_then(|code| code.parse::<u16>().ok());

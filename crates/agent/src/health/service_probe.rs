@@ -1,4 +1,5 @@
-//! Tries the checks of what pods offer to others, each in a task of its own for as long as it is wanted and its pod runs.
+//! Runs the health checks of the services that pods register for discovery. Each check has its own task, which lasts while the
+//! check is assigned and its pod is running.
 
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -11,7 +12,7 @@ use crate::{
 use api::{primitives::name::Name, spec::HealthCheck};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Begins and ends them as pods and what is told of them change, for ever.
+/// Starts and stops service checks as the pods and the assignment change, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut changes = ctx.dirty.listen();
     loop {
@@ -27,7 +28,7 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     }
 }
 
-/// Every check of a pod that runs, with the container that commands are run in.
+/// Returns the service checks of all running pods, each with the container in which command checks run.
 fn desired_checks(state: &State) -> BTreeMap<ServiceCheckKey, (Name, HealthCheck)> {
     let Some(assignment) = &state.assignment else { return BTreeMap::new() };
     let checked = assignment.pods.iter().filter(|(_, pod)| !pod.checks.is_empty());
@@ -60,7 +61,7 @@ fn pod_age(state: &State, key: &ServiceCheckKey) -> Duration {
     state.pods.get(&key.id).map_or(Duration::ZERO, |pod| pod.age(base::env::timer()))
 }
 
-/// What is tried next, and how long after it the one after that; None once nobody wants to know.
+/// Returns the next probe's target and the delay that follows it, or `None` once the check has been removed.
 fn next_attempt(ctx: &AgentContext, key: &ServiceCheckKey) -> Option<(Target, Duration)> {
     let state = ctx.lock();
     let tracker = state.service_checks.get(key)?;

@@ -1,4 +1,5 @@
-//! What was found out about services that pods offer to others. Pure; the checks are tried by [`crate::checks`].
+//! Tracks the results of the checks of services that pods register for discovery, without side effects. [`crate::checks`] runs
+//! the checks.
 
 use crate::health::{Role, Tracker};
 use api::{
@@ -8,23 +9,22 @@ use api::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// One check: of which run of which pod, and its name.
+/// Identifies a service check by pod, run and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceCheckKey {
-    /// The pod.
     pub id: InstanceId,
-    /// Each start of it has another number.
+    /// The pod's run number, which changes at each start.
     pub run: u64,
     /// The check's name.
     pub name: Name,
 }
 
-/// The checks that are being tried, and what they amount to.
+/// The active service checks and their results.
 #[derive(Default)]
 pub struct ServiceChecks(BTreeMap<ServiceCheckKey, Tracker>);
 
 impl ServiceChecks {
-    /// Takes over which checks there are to be. Those that are new, or were changed, are to be begun.
+    /// Replaces the set of checks with `wanted`, and returns those that are new or changed and must be started.
     pub fn set_desired(&mut self, wanted: BTreeMap<ServiceCheckKey, (Name, HealthCheck)>) -> Vec<ServiceCheckKey> {
         self.0.retain(|key, tracker| wanted.get(key).is_some_and(|(_, check)| *check == tracker.check));
         let fresh = wanted.into_iter().filter(|(key, _)| !self.0.contains_key(key)).collect::<Vec<_>>();
@@ -35,12 +35,12 @@ impl ServiceChecks {
         fresh.into_iter().map(begin).collect()
     }
 
-    /// What is to be tried, as long as it is.
+    /// Returns the tracker of a check, or `None` once the check has been removed.
     pub fn get(&self, key: &ServiceCheckKey) -> Option<&Tracker> {
         self.0.get(key)
     }
 
-    /// Takes a result. True when it says something else than the one before.
+    /// Records a result, and returns whether the check's state changed.
     pub fn record(&mut self, key: &ServiceCheckKey, result: Result<(), String>, age: Duration) -> bool {
         let Some(tracker) = self.0.get_mut(key) else { return false };
         let before = check_state(tracker);
@@ -48,7 +48,7 @@ impl ServiceChecks {
         before != check_state(tracker)
     }
 
-    /// Those of one pod, by name.
+    /// Returns the reports of one pod's checks, by name.
     pub fn reports(&self, id: InstanceId) -> BTreeMap<Name, CheckReport> {
         let own = self.0.iter().filter(|(key, _)| key.id == id);
         own.map(|(key, tracker)| (key.name.clone(), CheckReport { state: check_state(tracker), output: tracker.error.clone() }))
@@ -56,7 +56,8 @@ impl ServiceChecks {
     }
 }
 
-/// One that was never well leads nobody anywhere.
+/// Converts a tracker's health to a check state. A check that has never passed is critical, so no clients are sent to the
+/// service.
 const fn check_state(tracker: &Tracker) -> CheckState {
     match tracker.state {
         Health::Healthy => CheckState::Passing,

@@ -1,5 +1,5 @@
-//! `attach`: joins a person's stream and the console of a program, which speak the same frames. Where there is no console (the program has
-//! ended, or its shim is of another version), the log is all there is to show.
+//! The `attach` handler: relays frames between the client's stream and a container's console, which use the same frame format. If
+//! there is no console (the process has exited, or its shim has another version), the client gets the log instead.
 
 use super::{
     AppState, Caller, Instance,
@@ -41,20 +41,20 @@ use wire::{
     server::{self, ApiError},
 };
 
-/// A log that stands in for a console is looked at this often.
+/// How often the log is polled when it is shown in place of a console.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// When a shim is gone without a word, so long may it take until it is known how its pod ended.
+/// How long to wait for a pod's exit code after its shim has disconnected without sending one.
 const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a program's output is followed.
+/// The sources of output for one attached client.
 struct AttachSession {
     exit_watch: ExitWatch,
     console: Option<Console>,
-    /// What comes before the console, or instead of it.
+    /// The log to send before the console's output, or instead of it if there is no console.
     log: Option<logs::Reader>,
 }
 
-/// The end of a program, which is heard of even when its instance goes with it.
+/// A subscription to a container's exit code. It delivers the code even if the instance is removed on exit.
 struct ExitWatch {
     ctx: Arc<AgentContext>,
     id: InstanceId,
@@ -62,14 +62,14 @@ struct ExitWatch {
 }
 
 impl ExitWatch {
-    /// Says it, with what its server has to say about it.
+    /// Sends the exit code to the client, together with the runtime's status message for the pod.
     async fn send_exit(&self, code: Result<i32>, to: &Writer) {
         let why = self.ctx.lock().pods.get(&self.id).and_then(|pod| pod.status.as_ref()?.message.clone());
         send_last_frame(to, code.map(|code| (code, why.unwrap_or_default()))).await;
     }
 }
 
-/// `POST …/attach`
+/// Handles `POST …/attach`: upgrades the connection and attaches it to the container's console.
 pub async fn attach(State(ctx): AppState, Instance(id): Instance, Caller(caller): Caller, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let asked = match server::Body::<Option<AttachRequest>>::from_request(Request::new(body), &()).await {
@@ -113,7 +113,7 @@ async fn open_session(ctx: &Arc<AgentContext>, id: InstanceId, asked: AttachRequ
             Ok(AttachSession { exit_watch, console: Some(console), log: Some(log) })
         }
         Ok(console) => Ok(AttachSession { exit_watch, console: Some(console), log: None }),
-        // There is a shim, and it says no.
+        // The shim is running, but has rejected the request.
         Err(error) if !error.retryable => Err(Error::conflict(error.message)),
         Err(error) => {
             tracing::debug!(%id, %error, "no console");
@@ -123,7 +123,7 @@ async fn open_session(ctx: &Arc<AgentContext>, id: InstanceId, asked: AttachRequ
     }
 }
 
-/// There is nothing to be connected to.
+/// Returns the error for attaching to a pod that has exited or has not started yet.
 fn not_running_error(pod: &Pod) -> Error {
     let name = &pod.record.display;
     let code = *pod.subscribe_exit().borrow();
@@ -172,7 +172,7 @@ async fn run_session(stream: Upgraded, session: AttachSession) {
     }
 }
 
-/// What a console leads to.
+/// Whether a console has a terminal and accepts input, as sent to the client in the `Opened` frame.
 #[derive(Clone, Copy)]
 struct ConsoleMode {
     terminal: bool,
@@ -185,7 +185,7 @@ impl ConsoleMode {
         Self { terminal: console.terminal, flags: terminal | if console.input { OPENED_INPUT } else { 0 } }
     }
 
-    /// Says what it is, and what the log holds of what was said before.
+    /// Sends the `Opened` frame, followed by the earlier output from `log`.
     async fn open(self, log: Option<logs::Reader>, to: &Writer) -> Result<()> {
         write_frame(&mut *to.lock().await, FrameKind::Opened, &[self.flags]).await?;
         if let Some(log) = log {
@@ -194,13 +194,14 @@ impl ConsoleMode {
         Ok(())
     }
 
-    /// How lines of the log end where they are shown.
+    /// Returns the line ending for log lines: CRLF on a terminal, otherwise LF.
     const fn line_end(self) -> &'static str {
         if self.terminal { "\r\n" } else { "\n" }
     }
 }
 
-/// Until the program has ended and its client knows, or the client is gone. `said` passes on what the program says, as [`relay`] does.
+/// Runs until the client has received the exit code or has disconnected. `relayed` forwards the process's output and returns the
+/// result of [`relay`].
 async fn send_output(relayed: impl Future<Output = Result<bool>>, mut end: ExitWatch, to: &Writer) {
     match relayed.await {
         Ok(true) => drop(tokio::io::AsyncWriteExt::shutdown(&mut *to.lock().await).await),
@@ -211,11 +212,12 @@ async fn send_output(relayed: impl Future<Output = Result<bool>>, mut end: ExitW
         }
         Err(error) => return tracing::debug!(%error, "attach"),
     }
-    // A socket closed with something unread is reset, and then the last frames are lost on their way over a slow network.
+    // Closing a socket with unread input resets the connection, which can lose the last frames on a slow network.
     tokio::time::sleep(LINGER).await;
 }
 
-/// Passes on what the shim sends. True: up to its last frame; false: it is gone before. An error is the client's.
+/// Forwards the shim's frames to the client. Returns true after the `Exit` frame, and false if the shim disconnects before it. An
+/// error means that writing to the client failed.
 async fn relay(mut from: FrameReader<impl AsyncRead + Unpin>, to: &Writer) -> Result<bool> {
     while let Ok(Some((kind, bytes))) = from.next().await {
         write_frame(&mut *to.lock().await, kind, &bytes).await?;
@@ -226,7 +228,8 @@ async fn relay(mut from: FrameReader<impl AsyncRead + Unpin>, to: &Writer) -> Re
     Ok(false)
 }
 
-/// Passes on what the client sends, until it is gone. A program that has ended hears nothing; how it ended is still on its way.
+/// Forwards the client's frames to the shim until the client disconnects. Write errors are ignored: the process has exited, and
+/// its exit code still has to reach the client.
 async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut to: OwnedWriteHalf, input_blocked: &AtomicBool) {
     while let Ok(Some((kind, bytes))) = from.next().await {
         let fits = match kind {
@@ -245,8 +248,8 @@ async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut to: Owned
     }
 }
 
-/// Copies lines until the program ended and all it wrote is sent: its exit code. What ends is heard of at once, since an
-/// instance that is to be removed when it ends takes its log along.
+/// Sends log lines until the process has exited and all its output is sent, then returns the exit code. An exit wakes the loop
+/// immediately, because an instance that is removed on exit loses its log.
 async fn follow_log(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<i32>>, to: &Writer) -> Result<i32> {
     loop {
         let gone = exit.has_changed().is_err();
@@ -257,12 +260,12 @@ async fn follow_log(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<
             (None, true) => return Err(Error::not_found("the instance is gone")),
             (None, false) => {}
         }
-        // The end of the sender is seen in the next round.
+        // If the sender has been dropped, the next iteration detects it.
         let _ = tokio::time::timeout(LOG_POLL_INTERVAL, exit.changed()).await;
     }
 }
 
-/// Sends the lines that are there now.
+/// Sends the lines that the log currently holds, and returns the reader.
 async fn send_lines(reader: logs::Reader, end: &str, to: &Writer) -> Result<logs::Reader> {
     let (sender, mut batches) = mpsc::channel(1);
     let read = async move {

@@ -1,4 +1,4 @@
-//! `exec`: frames of [`api::stream`] after an upgrade.
+//! The `exec` handler: runs a command in a container and exchanges [`api::stream`] frames over an upgraded connection.
 
 use super::{AppState, Caller, Instance};
 use crate::{
@@ -27,20 +27,21 @@ use wire::{
     server::{self, ApiError},
 };
 
-/// After a command has ended, others that it left behind are waited for so long altogether, if they have something to say.
+/// The total time to wait, after a command has exited, for more output from processes that it left running.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
-/// And so much is read: more than a pipe holds (pipe(7), `pipe-max-size`), so that all is there that was written before the end.
+/// The maximum number of bytes read after a command has exited. It is at least a pipe's capacity (pipe(7), `pipe-max-size`), so
+/// no output written before the exit is lost.
 const MAX_DRAIN_BYTES: usize = 1 << 20;
-/// While a client's input waits for a program that does not read, nobody hears the client leave. Then it is sent nothing, so often, which
-/// only goes well when it is there.
+/// How often an empty frame is sent to a client whose input is blocked by a process that does not read. A disconnect cannot be
+/// read in that state, but it makes the write fail.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a client that has been told the end is listened to, until it goes by itself.
+/// How long the connection stays open after the last frame, so that the client can close it first.
 pub const LINGER: Duration = Duration::from_secs(10);
 
-/// The way to a client, for several who have something to say.
+/// The write half of a client's connection, shared by the futures that send it frames.
 pub type Writer = tokio::sync::Mutex<WriteHalf<Upgraded>>;
 
-/// `POST …/exec`
+/// Handles `POST …/exec`: starts a command and connects it to the upgraded connection.
 pub async fn exec(State(ctx): AppState, Instance(id): Instance, Caller(caller): Caller, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let asked = match server::Body::<ExecRequest>::from_request(Request::new(body), &()).await {
@@ -48,7 +49,7 @@ pub async fn exec(State(ctx): AppState, Instance(id): Instance, Caller(caller): 
         Err(refused) => return refused.into_response(),
     };
     let (response, upgraded) = server::upgrade(&mut parts);
-    // A request that is refused must not have run its command.
+    // Check the upgrade first, because a rejected request must not run its command.
     if response.status().is_client_error() {
         return response;
     }
@@ -75,7 +76,7 @@ pub async fn exec(State(ctx): AppState, Instance(id): Instance, Caller(caller): 
                 None
             }
         };
-        // Nobody's turn is taken by what nobody has to do with any more.
+        // A detached command no longer counts against the client's stream limit.
         drop(turn);
         if let Some(left) = left {
             left.run_detached().await;
@@ -84,17 +85,17 @@ pub async fn exec(State(ctx): AppState, Instance(id): Instance, Caller(caller): 
     response
 }
 
-/// Lets the command run on by itself, and says that it has begun.
+/// Detaches the command, and reports to the client that it has started.
 async fn start_detached(stream: Upgraded, running: RunningCommand) {
     running.control.detach();
     let (reader, writer) = split(stream);
     send_last_frame(&Writer::new(writer), Ok((0, String::new()))).await;
-    // Until the client has heard it.
+    // Keep the connection open until the client has read the result and closed it.
     let _ = tokio::time::timeout(LINGER, FrameReader::new(reader).next()).await;
 }
 
-/// Until the command has ended and all its output is sent, or its client is gone: then all of it is ended, since its control is dropped,
-/// unless the client has let it go.
+/// Relays a command's input and output until it has exited and all output is sent, or until the client disconnects. Dropping the
+/// control handle then kills the command's processes. If the client detaches instead, the running command is returned.
 async fn run_session(stream: Upgraded, running: RunningCommand, terminal: bool) -> Option<RunningCommand> {
     let (reader, writer) = split(stream);
     let (writer, mut reader) = (Writer::new(writer), FrameReader::new(reader));
@@ -116,7 +117,7 @@ async fn run_session(stream: Upgraded, running: RunningCommand, terminal: bool) 
         );
         if let Ok((code, (), ())) = said {
             send_last_frame(&writer, code.map(|code| (code, String::new()))).await;
-            // A socket closed with something unread is reset, and then the last frames are lost on their way over a slow network.
+            // Closing a socket with unread input resets the connection, which can lose the last frames on a slow network.
             tokio::time::sleep(LINGER).await;
         }
     };
@@ -128,15 +129,15 @@ async fn run_session(stream: Upgraded, running: RunningCommand, terminal: bool) 
     let_go.then_some(RunningCommand { stdin: own, stdout, stderr, control })
 }
 
-/// Sends what a stream of the command says: to its end, or when the command has ended, all that it had written by then. However slow the
-/// client reads. An error: the client is gone.
+/// Sends one output stream of the command to the client, however slowly the client reads. It stops at end of file, or once the
+/// command has exited and its earlier output is sent. An error means that the client has disconnected.
 async fn forward_output(from: Option<&Pipe>, kind: FrameKind, to: &Writer, mut end: watch::Receiver<bool>) -> Result<()> {
     let Some(from) = from else { return Ok(()) };
     let mut buffer = vec![0; CHUNK_SIZE];
     let (mut time_left, mut bytes_left) = (DRAIN_TIMEOUT, MAX_DRAIN_BYTES);
     while bytes_left > 0 {
         let read = tokio::select! {
-            // First, since what is there is to be read also after the end.
+            // Try the read first, so that buffered output is still sent after the command has exited.
             biased;
             read = from.read(&mut buffer) => read,
             () = wait_for_exit(&mut end) => {
@@ -159,7 +160,8 @@ async fn wait_for_exit(end: &mut watch::Receiver<bool>) {
     let _ = end.wait_for(|ended| *ended).await;
 }
 
-/// Until a client is gone that nobody hears, since what it sent is `held` up.
+/// Returns when the client has disconnected while its input is blocked. It detects this by writing empty frames whenever
+/// `input_blocked` is set.
 pub async fn wait_for_disconnect(client: &Writer, input_blocked: &AtomicBool) {
     loop {
         tokio::time::sleep(KEEPALIVE_INTERVAL).await;
@@ -170,7 +172,7 @@ pub async fn wait_for_disconnect(client: &Writer, input_blocked: &AtomicBool) {
     }
 }
 
-/// Says how it ended, which is the last frame.
+/// Sends the last frame, with either the exit code and a message or an error, and shuts down the write half.
 pub async fn send_last_frame(to: &Writer, ended: Result<(i32, String)>) {
     let sent = match ended {
         Ok((code, why)) => {
@@ -187,17 +189,17 @@ pub async fn send_last_frame(to: &Writer, ended: Result<(i32, String)>) {
     }
 }
 
-/// What a command hears.
+/// The destinations for a client's input, resize and signal frames.
 struct CommandInput<'a> {
     tty: Option<&'a Pipe>,
     input: Option<Pipe>,
     control: &'a exec::ExecControl,
-    /// It does not take what came.
+    /// Set while a write to the command's input is in progress, which blocks if the command does not read.
     blocked: &'a AtomicBool,
 }
 
-/// Does what the client's frames say, until the client is gone. An empty frame closes the input; a terminal stays open. True: it has let the
-/// command go.
+/// Applies the client's frames to the command until the client disconnects or detaches. An empty `Stdin` frame closes the input,
+/// unless it is a terminal. Returns true if the client has detached.
 async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut command: CommandInput<'_>) -> bool {
     while let Ok(Some((kind, bytes))) = from.next().await {
         match kind {
@@ -209,7 +211,7 @@ async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut command: 
                     None => Ok(()),
                 };
                 command.blocked.store(false, Ordering::Relaxed);
-                // A command that reads no more is no reason to end.
+                // A command that has closed its input keeps running, so the session continues.
                 if written.is_err() {
                     command.input = None;
                 }

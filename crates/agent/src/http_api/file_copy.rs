@@ -1,4 +1,5 @@
-//! `cp`: archives out of and into containers, streamed through a thread each way, or through a worker process.
+//! The API handlers for `roost cp`. Archives are streamed into and out of containers by a thread, or by a worker process if the
+//! pod has a shared volume.
 
 use super::{ApiQuery, AppState, BUFFERED_CHUNKS, Caller, Instance};
 use crate::{
@@ -34,7 +35,7 @@ use std::{
 use tokio::{runtime::Handle, sync::mpsc};
 use wire::server::{ApiError, receiver_stream};
 
-/// The instance whose files are asked for, and a place among the copies under way.
+/// Extracts the instance id from the path, and waits for a permit to transfer an archive.
 pub struct CopyRequest(InstanceId, StreamPermit);
 
 impl FromRequestParts<Arc<AgentContext>> for CopyRequest {
@@ -47,7 +48,7 @@ impl FromRequestParts<Arc<AgentContext>> for CopyRequest {
     }
 }
 
-/// `GET …/archive?path=`
+/// Handles `GET …/archive?path=`: returns a path of the container as a tar archive.
 pub async fn get(
     State(ctx): AppState,
     CopyRequest(id, turn): CopyRequest,
@@ -67,7 +68,7 @@ pub async fn get(
     }))
 }
 
-/// An answer that a thread writes.
+/// Returns a tar response whose body `write` produces on a blocking thread.
 pub fn archive_response(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Response {
     let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(BUFFERED_CHUNKS);
     let timers = Handle::current();
@@ -77,7 +78,7 @@ pub fn archive_response(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io:
             let mut to = BufWriter::with_capacity(CHUNK_SIZE, BodyWriter { to: sender, timers });
             write(&mut to).and_then(|()| to.flush())
         });
-        // The reader sees the archive break off, not end.
+        // Abort the body, so that the client does not mistake a truncated archive for a complete one.
         if let Err(error) = written.await.unwrap_or_else(|crashed| Err(io::Error::other(crashed))) {
             let _ = failed.send(Err(error)).await;
         }
@@ -89,7 +90,7 @@ fn tar_response(body: Body) -> Response {
     ([(header::CONTENT_TYPE, "application/x-tar")], body).into_response()
 }
 
-/// `PUT …/archive?path=`
+/// Handles `PUT …/archive?path=`: unpacks a tar archive into the container.
 pub async fn put(
     State(ctx): AppState,
     CopyRequest(id, _turn): CopyRequest,
@@ -104,7 +105,7 @@ pub async fn put(
     Ok(Json(Scope::blocking(move || path.unpack(reader)).await.map_err(Error::failed)??))
 }
 
-/// Where the files are, and whether the pod has a shared volume, which may hang.
+/// Locates the container's files on the host. Also returns whether the pod has a shared volume, on which file access may hang.
 async fn locate(ctx: &Arc<AgentContext>, id: InstanceId, query: ArchiveQuery) -> Result<(ContainerPath, bool)> {
     if query.path.contains('\0') {
         return Err(Error::usage("a path cannot contain a NUL byte"));
@@ -133,7 +134,8 @@ fn mounts(ctx: &AgentContext, id: InstanceId, container: Option<&Name>) -> Vec<M
     implied.chain(wanted.mounts.iter().map(|mount| run_spec::mount_run(mount, &ctx.volumes))).collect()
 }
 
-/// A body for a thread to read. An error on its way is an error of the reader, so that nothing torn passes for whole.
+/// Adapts a request body to a blocking reader. A failed or stalled transfer is a read error, so truncated input is never mistaken
+/// for complete input.
 pub fn body_reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
     let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
     scope.job(async move {
@@ -163,7 +165,7 @@ struct BodyReader {
 impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() && !self.ended {
-            // Without the empty piece at its end it was cut off.
+            // An empty chunk marks the end of the body. If the channel closes without one, the body was truncated.
             self.chunk = self.receiver.blocking_recv().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
             self.ended = self.chunk.is_empty();
         }
@@ -173,7 +175,7 @@ impl Read for BodyReader {
     }
 }
 
-/// The writing end of a body.
+/// A blocking writer that feeds a response body.
 struct BodyWriter {
     to: mpsc::Sender<io::Result<Bytes>>,
     timers: Handle,

@@ -1,4 +1,4 @@
-//! Logs, signals, use, and content for other servers.
+//! The API handlers for logs, signals, resource usage and ports in use.
 
 use super::{ApiQuery, AppState, Caller, Instance};
 use crate::{disk, engine::context::AgentContext, http_api::stream_limits::StreamKind, logs, pod::exec};
@@ -24,14 +24,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use wire::server::{ApiError, ndjson, receiver_stream};
 
-/// A log that is followed is looked at this often.
+/// How often a followed log is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
-/// Less often when many are followed: all of them together are looked at once in this time.
+/// The minimum average time between two polls across all followed logs. With many followers, each log is therefore polled less
+/// often.
 const MIN_POLL_SPACING: Duration = Duration::from_millis(2);
-/// Batches of lines on their way to a reader.
+/// The number of line batches that are buffered for one client.
 pub const BUFFERED_BATCHES: usize = 2;
 
-/// `GET …/logs`
+/// Handles `GET …/logs`: streams a container's log.
 pub async fn logs(
     State(ctx): AppState,
     Instance(id): Instance,
@@ -56,14 +57,14 @@ pub async fn logs(
     Ok(ndjson(receiver_stream(receiver).flat_map(futures_util::stream::iter)))
 }
 
-/// The log of a container.
+/// Opens a container's log for reading.
 pub async fn open_log(ctx: &AgentContext, id: InstanceId, container: Name, query: LogQuery) -> Result<logs::Reader, Error> {
     let directory = ctx.drivers.inspect.log_directory(id);
     let opened = Scope::blocking(move || logs::Reader::open(&directory, &container, &query)).await.map_err(Error::failed)?;
     opened.map_err(|error| Error::failed(format!("log of instance {id}: {error}")))
 }
 
-/// Refuses to show a log that is not kept.
+/// Fails if logging is turned off for the container.
 fn require_logging(ctx: &AgentContext, id: InstanceId, container: &Name) -> Result<(), Error> {
     let state = ctx.lock();
     let told = state.desired(id).and_then(|told| told.template.containers.iter().find(|told| told.name == *container));
@@ -75,20 +76,21 @@ fn require_logging(ctx: &AgentContext, id: InstanceId, container: &Name) -> Resu
         .hint(format!("hear what it says from now on: roost attach {name}")))
 }
 
-/// Nothing follows what its log holds now: it is gone, or its program has ended and nothing but a person starts it again.
+/// Whether the log is complete: the instance is gone, or its process has exited and only a user can restart it.
 fn is_log_complete(ctx: &AgentContext, id: InstanceId) -> bool {
     let state = ctx.lock();
     let phase = state.pods.get(&id).map(|pod| state.phase(id, pod, base::env::timer()));
     matches!(phase, None | Some(Phase::Exited | Phase::Failed))
 }
 
-/// Sends what comes, until nothing more can come or its reader is gone.
+/// Sends new lines as they are written, until the log is complete or the client disconnects.
 async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to: mpsc::Sender<Vec<LogLine>>) {
     let mut waited = 0;
     while !is_log_complete(ctx, id) {
         let Some(back) = drain(reader, &to).await else { return };
         reader = back;
-        // What is just being written is not cut; a prompt stays as it is.
+        // Send an unterminated line only once it has stopped growing. A prompt is then shown, but a line that is still being
+        // written is not split.
         if reader.pending_bytes() == waited && !send_partial_line(&mut reader, &to).await {
             return;
         }
@@ -101,20 +103,21 @@ async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to
     send_all(reader, &to).await;
 }
 
-/// Sends all there is now.
+/// Sends everything that the log currently holds, including an unterminated last line.
 pub async fn send_all(reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) {
     if let Some(mut reader) = drain(reader, to).await {
         send_partial_line(&mut reader, to).await;
     }
 }
 
-/// Sends the line that is not finished, if there is one. False: nobody listens.
+/// Sends the unterminated last line, if there is one. Returns false if the client has disconnected.
 async fn send_partial_line(reader: &mut logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> bool {
     let unfinished = reader.flush_pending();
     unfinished.is_empty() || to.send(unfinished).await.is_ok()
 }
 
-/// Sends what is there now and hands the reader back; None when nobody listens or nothing can be read any more.
+/// Sends the complete lines that are available and returns the reader. Returns `None` if the client has disconnected or reading
+/// fails.
 pub async fn drain(mut reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> Option<logs::Reader> {
     loop {
         let (lines, back) = Scope::blocking(move || (reader.lines(), reader)).await.ok()?;
@@ -127,7 +130,7 @@ pub async fn drain(mut reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) ->
     }
 }
 
-/// `POST …/signal/{n}`, by number or name.
+/// Handles `POST …/signal/{n}`: sends a signal, specified by number or name.
 pub async fn signal(
     State(ctx): AppState,
     Instance(id): Instance,
@@ -137,23 +140,24 @@ pub async fn signal(
         base::signals::number(&text).ok_or_else(|| Error::usage(format!("{text:?} is not a signal: as in SIGTERM or 15")))?;
     let runtime = exec::runtime(&ctx, id)?;
     let sent = Scope::blocking(move || runtime.signal(id, None, number)).await.map_err(Error::failed)?;
-    // A final refusal means that the program has ended since we last looked.
+    // An error that is not retryable means that the process has exited since it was last observed.
     Ok(Json(sent.map_err(|error| if error.retryable { Error::failed(error.message) } else { Error::conflict(error.message) })?))
 }
 
-/// `GET …/size`
+/// Handles `GET …/size`: returns the size of the instance's writable layers.
 pub async fn size(State(ctx): AppState, Instance(id): Instance) -> Result<Json<SizeView>, ApiError> {
     let written = Scope::blocking(move || disk::writable_layer_size(&ctx, id)).await.map_err(Error::failed)?;
     Ok(Json(SizeView { written }))
 }
 
-/// How far back somebody looks.
+/// The query of a stats request. `since` selects how much history is returned.
 #[derive(Deserialize)]
 pub struct StatsQuery {
     since: Option<Timestamp>,
 }
 
-/// `GET /v1/stats?since=`: of every instance that runs; with `since`, also of those that ran.
+/// Handles `GET /v1/stats?since=`: returns the resource usage of every running instance. With `since`, it adds past samples,
+/// including those of stopped instances.
 pub async fn stats(
     State(ctx): AppState,
     ApiQuery(past): ApiQuery<StatsQuery>,
@@ -171,7 +175,7 @@ pub async fn stats(
     Ok(Json(all))
 }
 
-/// `GET /v1/ports`: as it is now.
+/// Handles `GET /v1/ports`: returns the ports that are currently in use on this server.
 pub async fn ports(State(ctx): AppState) -> Result<Json<Vec<HeldPort>>, ApiError> {
     let ports = Arc::clone(&ctx.drivers.ports);
     Ok(Json(Scope::blocking(move || ports.held()).await.map_err(Error::failed)?))

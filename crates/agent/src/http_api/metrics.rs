@@ -15,20 +15,19 @@ use wire::{
     server::ApiError,
 };
 
-/// Processor quotas are given for a period of so many microseconds.
+/// The period of CPU quotas, in microseconds.
 const PERIOD_MICROS: f64 = 100_000.0;
 
-/// When this server's certificate expires. The agent restarts with each new one.
+/// The expiry time of this server's certificate. It is constant, because the agent restarts whenever the certificate is renewed.
 #[derive(Clone, Copy)]
 pub struct Expiry(pub Timestamp);
 
-/// A pod that runs.
 struct RunningPod {
     id: InstanceId,
     started: Option<Timestamp>,
 }
 
-/// `GET /v1/metrics`.
+/// Handles `GET /v1/metrics`.
 pub async fn scrape(State(ctx): AppState, expiry: Option<Extension<Expiry>>) -> Result<Page, ApiError> {
     let mut page = Scope::blocking(move || collect(&ctx)).await.map_err(Error::failed)?;
     if let Some(Extension(Expiry(at))) = expiry {
@@ -55,7 +54,7 @@ fn collect(ctx: &AgentContext) -> Page {
     page
 }
 
-/// No series stands for the pod as a whole, so a sum counts nothing twice.
+/// Adds the metrics of a pod's containers. There is no series for the pod as a whole, so a sum counts nothing twice.
 fn add_pod_metrics(page: &mut Page, ctx: &AgentContext, assignment: &Assignment, up: &RunningPod) {
     let Some((pod, template)) = assignment.pods.get(&up.id).and_then(|pod| Some((pod, assignment.templates.get(&pod.template)?)))
     else {

@@ -1,6 +1,7 @@
-//! The agent's own API (table in [`api::path`]): what people do to instances of this server, and content for its peers.
+//! The agent's HTTP API (listed in [`api::path`]): users' operations on this server's instances, and image content for other
+//! servers.
 //!
-//! Any server of the cluster may ask, since root on any server may administer the cluster; users speak with the manager.
+//! Any server of the cluster may call it, since root on any server may administer the cluster. Users go through the manager.
 
 mod console;
 mod exec_session;
@@ -43,13 +44,14 @@ use wire::{
     server::{ApiError, Body},
 };
 
-/// How long an instance that nobody told us of is waited for: who saw its placement may be here before the assignment is.
+/// How long a request waits for an unknown instance or server to appear in the assignment. The caller may have seen the change
+/// before the agent received it.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pieces of a streamed body on their way between a thread and the connection.
+/// The number of body chunks that are buffered between a blocking thread and the connection.
 const BUFFERED_CHUNKS: usize = 8;
 
-/// All of it.
+/// Builds the router with all routes of the agent's API.
 pub fn router(engine: &Engine) -> Router {
     let one = |verb: &str| format!("{INSTANCES}/{{id}}/{verb}");
     Router::new()
@@ -104,7 +106,7 @@ pub fn router(engine: &Engine) -> Router {
         .fallback(|request: Request| async move {
             ApiError(Error::not_found(format!("agents have no {} {}", request.method(), request.uri().path())))
         })
-        // Bodies are archives and images here; those that are JSON have their limit in `wire::server::Body`.
+        // Bodies here are archives and images, so there is no size limit. JSON bodies are limited by `wire::server::Body`.
         .layer(DefaultBodyLimit::disable())
         .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
         .with_state(Arc::clone(&engine.0))
@@ -120,7 +122,8 @@ async fn servers_only(State(ctx): AppState, who: Principal, request: Request, ne
     }
 }
 
-/// `POST /v1/manager`: a manager says where it is. An agent that has lost it ends, and the next one finds it there.
+/// Handles `POST /v1/manager`, by which a manager announces its address. An agent that has lost its manager exits, and the next
+/// agent process connects to the new address.
 async fn manager_moved(
     State(ctx): AppState,
     Extension(manager): Extension<Arc<ManagerLocation>>,
@@ -133,8 +136,8 @@ async fn manager_moved(
     Ok(Json(()))
 }
 
-/// `POST /v1/status`: which instances serve here. Another agent asks while it has no manager, and sends its own status if it accepts
-/// no inbound connection.
+/// Handles `POST /v1/status`: returns which instances on this server are ready. Other agents call this during a manager outage,
+/// and include their own status if they accept no inbound connections.
 async fn status(
     State(ctx): AppState,
     who: Principal,
@@ -150,7 +153,7 @@ async fn status(
 /// The state every handler gets.
 type AppState = State<Arc<AgentContext>>;
 
-/// The instance in the path, which is on this server.
+/// Extracts the instance id from the request path, and checks that the instance is on this server.
 struct Instance(InstanceId);
 
 impl FromRequestParts<Arc<AgentContext>> for Instance {
@@ -168,7 +171,7 @@ impl FromRequestParts<Arc<AgentContext>> for Instance {
     }
 }
 
-/// Who asks: streams are counted for them. A manager says for whom it asks.
+/// The identity that a request's streams are counted against. The manager passes on its own client's identity in a header.
 struct Caller(String);
 
 impl Caller {
@@ -186,7 +189,7 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-/// The query, refused with a sentence.
+/// Extracts the query string like [`Query`], but rejects an invalid one with an API error.
 struct ApiQuery<T>(T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for ApiQuery<T> {
@@ -200,7 +203,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for ApiQuery<T> {
     }
 }
 
-/// The named container of a pod, which must be one of its template; the first when none is named.
+/// Returns the named container after checking that the pod's template has it. Without a name, returns the first container.
 fn select_container(ctx: &AgentContext, id: InstanceId, named: Option<Name>) -> Result<Name, Error> {
     let state = ctx.lock();
     let all: Vec<Name> =

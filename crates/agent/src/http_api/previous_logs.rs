@@ -1,4 +1,4 @@
-//! Logs of instances that are gone.
+//! The API handlers for the logs of instances that have been removed.
 
 use super::{ApiQuery, AppState, Caller, logs_and_stats};
 use crate::{
@@ -20,10 +20,10 @@ use std::path::PathBuf;
 use tokio::sync::mpsc;
 use wire::server::{ApiError, ndjson, receiver_stream};
 
-/// Which is asked for.
+/// The query that selects a removed instance by name.
 #[derive(Deserialize)]
 pub struct PreviousQuery {
-    /// `web/3`
+    /// The instance's display name, such as `web/3`.
     name: String,
 }
 
@@ -31,13 +31,13 @@ fn previous_logs_dir(ctx: &AgentContext) -> PathBuf {
     ctx.state_dir.join(previous::PREVIOUS_LOGS_DIR)
 }
 
-/// `GET /v1/former?name=`: the youngest instance of this name that is gone and has left its log here.
+/// Handles `GET /v1/former?name=`: returns the newest removed instance of this name whose log is still on this server.
 pub async fn find(State(ctx): AppState, ApiQuery(former): ApiQuery<PreviousQuery>) -> Result<Json<Option<InstanceId>>, ApiError> {
     let found = Scope::blocking(move || previous::find(&previous_logs_dir(&ctx), &former.name)).await;
     Ok(Json(found.map_err(Error::failed)?))
 }
 
-/// `GET /v1/former/{id}/logs`
+/// Handles `GET /v1/former/{id}/logs`: streams the log of a removed instance.
 pub async fn logs(
     State(ctx): AppState,
     Path(id): Path<InstanceId>,

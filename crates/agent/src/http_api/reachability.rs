@@ -1,4 +1,4 @@
-//! Whether packets arrive, tried for a manager that looks for a broken hop.
+//! The API handler that tests network reachability. The manager calls it to find the broken hop on a network path.
 
 use super::AppState;
 use api::{
@@ -10,10 +10,10 @@ use base::supervise::Scope;
 use std::sync::Arc;
 use wire::server::{ApiError, Body};
 
-/// So many are tried at the same time: each that is silent takes two seconds.
+/// The maximum number of concurrent attempts. Each unanswered attempt takes two seconds.
 const MAX_CONCURRENT: usize = 64;
 
-/// `POST /v1/reach`: what came of each.
+/// Handles `POST /v1/reach`: runs the connection attempts and returns the outcome of each.
 pub async fn attempt(State(ctx): AppState, Body(attempts): Body<Vec<ConnectivityProbe>>) -> Result<Json<Vec<Outcome>>, ApiError> {
     if attempts.len() > ATTEMPTS_MAX {
         return Err(ApiError(Error::usage(format!("{} attempts are too many: at most {ATTEMPTS_MAX}", attempts.len()))));

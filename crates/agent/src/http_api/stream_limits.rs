@@ -1,6 +1,8 @@
-//! How many streams of people an agent carries at a time. Each kind has its own number, so that none is in another's way, and one caller
-//! has half of it at most, so that none keeps others out. What ends by itself, such as a copy, waits for its place for a while; what
-//! flows for as long as a person likes is refused at once.
+//! Limits the number of concurrent client streams on an agent.
+//!
+//! Each kind of stream has its own limit, so that one kind cannot starve another. One caller may use at most half of a limit, so
+//! that it cannot lock other callers out. A finite stream, such as a copy, waits a while for a permit. An open-ended stream, such
+//! as `exec`, is rejected immediately.
 
 use api::error::{Error, Result};
 use base::sync::IgnorePoison as _;
@@ -11,26 +13,27 @@ use std::{
 };
 use tokio::{sync::Notify, time::timeout};
 
-/// A copy or an upload waits so long for its place: most of those before it are done by then, and a client waits longer for an answer.
+/// How long a copy or an upload waits for a permit. Most earlier transfers finish within this time, and it is shorter than the
+/// client's timeout.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// What flows between a person and this server.
+/// A kind of stream between a client and this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StreamKind {
-    /// `exec`: two processes each, and no thread.
+    /// `exec` sessions. Each uses two processes and no thread.
     Commands,
-    /// `attach`, and `run` in the foreground.
+    /// Console sessions of `attach` and of a foreground `run`.
     Consoles,
-    /// `logs`.
+    /// Log streams of `roost logs`.
     Logs,
-    /// `cp`, images that are written out: a thread each.
+    /// Archives of `cp` and image exports. Each uses a thread.
     Archives,
-    /// Blobs that are pushed: a thread each.
+    /// Blob uploads of an image push. Each uses a thread.
     Uploads,
 }
 
 impl StreamKind {
-    /// So many at a time.
+    /// Returns the maximum number of concurrent streams of this kind.
     pub const fn limit(self) -> usize {
         match self {
             Self::Commands | Self::Consoles | Self::Logs => 256,
@@ -50,25 +53,25 @@ impl StreamKind {
     }
 }
 
-/// Who has how many of what.
+/// The number of open streams for each kind and caller.
 type Counts = BTreeMap<(StreamKind, String), usize>;
 
-/// The streams of people. Cheap to clone.
+/// Counts open client streams and issues permits for new ones. Clones share the same counts.
 #[derive(Clone, Default)]
 pub struct StreamLimits {
     counts: Arc<Mutex<Counts>>,
-    /// Told of every place that is given back.
+    /// Notified whenever a permit is released.
     free: Arc<Notify>,
 }
 
-/// One stream's place, given back when it is dropped.
+/// The permit for one stream. Dropping it releases the permit.
 pub struct StreamPermit {
     limits: StreamLimits,
     key: (StreamKind, String),
 }
 
 impl StreamLimits {
-    /// A place for one more, or the sentence that says that there is none.
+    /// Acquires a permit for `caller`, or fails immediately if a limit has been reached.
     pub fn try_acquire(&self, kind: StreamKind, caller: &str) -> Result<StreamPermit> {
         let key = (kind, caller.to_owned());
         let mut counts = self.lock();
@@ -86,11 +89,11 @@ impl StreamLimits {
         Ok(StreamPermit { limits: self.clone(), key })
     }
 
-    /// A place for one more as soon as there is one, or the sentence that says that there was none in all the time.
+    /// Waits up to [`ACQUIRE_TIMEOUT`] for a permit, then fails like [`Self::try_acquire`].
     pub async fn acquire(&self, kind: StreamKind, caller: &str) -> Result<StreamPermit> {
         let place = async {
             loop {
-                // Listened for before it is looked, so that none that is given back in between is missed.
+                // Register for the notification before checking, so that a release in between is not missed.
                 let mut free = std::pin::pin!(self.free.notified());
                 free.as_mut().enable();
                 if let Ok(turn) = self.try_acquire(kind, caller) {
@@ -102,7 +105,7 @@ impl StreamLimits {
         timeout(ACQUIRE_TIMEOUT, place).await.or_else(|_| self.try_acquire(kind, caller))
     }
 
-    /// How many of a kind there are.
+    /// Returns the number of open streams of this kind.
     pub fn count(&self, kind: StreamKind) -> usize {
         self.lock().iter().filter(|((of, _), _)| *of == kind).map(|(_, count)| count).sum()
     }

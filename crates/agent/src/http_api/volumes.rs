@@ -1,4 +1,4 @@
-//! Volumes of this server. The manager decides everything, and may repeat each call.
+//! The API handlers for this server's volumes. The manager makes all decisions and may repeat any call.
 
 use super::{
     AppState,
@@ -45,7 +45,7 @@ pub fn routes() -> Router<Arc<AgentContext>> {
         .route(&verb("receive"), post(receive))
 }
 
-/// Work on a thread of its own. It is finished even if the caller goes away.
+/// Returns a `POST` route that runs `work` on a blocking thread. The work completes even if the caller disconnects.
 fn blocking_route<O, T>(work: fn(&Arc<AgentContext>, &O) -> Result<T>) -> MethodRouter<Arc<AgentContext>>
 where
     O: DeserializeOwned + Send + 'static,
@@ -56,7 +56,7 @@ where
     })
 }
 
-/// Refused while an instance mounts it. One that is not there is gone already.
+/// Deletes a volume. It fails while an instance mounts the volume, and succeeds if the volume does not exist.
 async fn delete(State(ctx): AppState, Path(name): Path<String>) -> Result<Json<()>, ApiError> {
     let order = Create { name, storage: Storage::default(), from: None };
     Ok(Json(Scope::blocking(move || lifecycle::destroy(&ctx, &order)).await.map_err(Error::failed)??))

@@ -1,4 +1,4 @@
-//! Copies of images that come for safety: they give way to whoever removes content.
+//! Cancellation of image copies that are fetched only for redundancy, so that they do not delay the removal of content.
 
 use base::sync::IgnorePoison as _;
 use driver::{DriverError, Result, image::BlobSource};
@@ -10,20 +10,20 @@ use std::{
     },
 };
 
-/// Set when the copies that hold it are to end.
+/// A flag that is set to cancel the copies that share it.
 type CancelFlag = Arc<AtomicBool>;
 
-/// Those under way.
+/// Tracks the redundancy copies that are in progress.
 #[derive(Default)]
 pub struct ImageCopies(Mutex<CancelFlag>);
 
 impl ImageCopies {
-    /// A source that fails as soon as copies are to end.
+    /// Wraps a blob source so that it fails as soon as the current copies are cancelled.
     pub fn source(&self, from: Arc<dyn BlobSource>) -> CancellableSource {
         CancellableSource { from, cancelled: Arc::clone(&self.0.lock().ignore_poison()) }
     }
 
-    /// Ends those under way, soon; says whether there are any.
+    /// Cancels the copies in progress without waiting for them, and returns whether there were any.
     pub fn cancel_all(&self) -> bool {
         let old = std::mem::take(&mut *self.0.lock().ignore_poison());
         old.store(true, Ordering::Relaxed);
@@ -31,7 +31,7 @@ impl ImageCopies {
     }
 }
 
-/// A source for a copy.
+/// A blob source that fails once its copy has been cancelled.
 pub struct CancellableSource {
     from: Arc<dyn BlobSource>,
     cancelled: CancelFlag,

@@ -1,5 +1,6 @@
-//! Content from other servers: their agents hand out blobs by digest. The manager says who has an image when it is needed, and they alone are
-//! asked; so nothing has to be told whenever an image arrives somewhere. While the manager cannot be asked, or knows of nobody, all are.
+//! Fetches image blobs by digest from the agents of other servers. When an image is needed, the manager is asked which servers
+//! hold it, so no server has to be notified when an image arrives elsewhere. If the manager is unreachable or lists no holder,
+//! all servers are tried.
 
 use crate::{Options, engine::context::BlobSourceFactory};
 use api::{
@@ -24,16 +25,16 @@ use tokio::{
 };
 use wire::{client::Client, identity::Identity};
 
-/// Servers asked for one blob when it is not known who has it.
+/// The maximum number of servers to try for one blob when its holders are unknown.
 const MAX_PEERS: usize = 32;
-/// The manager has so long to say who has an image: it need not look far.
+/// The timeout for asking the manager which servers hold an image. It is short because the lookup is cheap.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
-/// One of them has so long to begin its answer.
+/// The timeout for a peer to start sending a blob.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// And so long for each further piece.
+/// The timeout for each further read from a peer.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where missing content comes from, given the latest assignment.
+/// Returns a function that creates a blob source from the latest assignment.
 pub fn sources(options: &Options, handle: Handle) -> BlobSourceFactory {
     let (identity, address) = (options.identity.clone(), options.manager.ip());
     let port = if options.listen.port() == 0 { AGENT_PORT } else { options.listen.port() };
@@ -50,17 +51,17 @@ pub fn sources(options: &Options, handle: Handle) -> BlobSourceFactory {
     })
 }
 
-/// Another server. The manager's may be nameless.
+/// Another server that may have a blob. The manager's server has no name if it is not among the assignment's peers.
 #[derive(Clone, Debug)]
 struct Peer {
     name: Option<Name>,
     ip: IpAddr,
-    /// It accepts no inbound connection, so the manager relays.
+    /// Whether the server accepts no inbound connections, so that the manager must relay requests to it.
     relayed: bool,
 }
 
-/// All others, in the order in which they are asked when nobody is known to have something: the manager's server first, where most images
-/// come in, then those after this one, so that not everybody asks the same one.
+/// Lists all other servers in the order in which they are tried when no holder is known. The manager's server comes first,
+/// because most images arrive there. The servers numbered after this one follow, which spreads the load.
 fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
     let mut others: Vec<_> = assignment.network.peers.iter().collect();
     others.sort_by_key(|peer| (peer.underlay != manager, peer.number < assignment.network.number, peer.number));
@@ -75,7 +76,7 @@ fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
     list
 }
 
-/// Whom to ask: the holders that are known here, in their order, and only if there are none whoever there is.
+/// Returns the servers to try: the holders that are known peers, in the given order, or else the first [`MAX_PEERS`] peers.
 fn candidates<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
     let known = |holder: &Name| peers.iter().find(|peer| peer.name.as_ref() == Some(holder));
     let holders: Vec<_> = holders.iter().filter_map(known).collect();
@@ -86,7 +87,7 @@ struct Peers {
     manager: Option<Client>,
     peers: Vec<Peer>,
     port: u16,
-    /// Who has which image, as the manager said.
+    /// A cache of the holders of each image, as reported by the manager.
     holders: Mutex<BTreeMap<String, Arc<[Name]>>>,
     identity: Identity,
     handle: Handle,
@@ -101,7 +102,7 @@ impl BlobSource for Peers {
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
             }
         }
-        // They are gone, or have it no more: whoever tries again asks who has it now.
+        // The holders are gone or no longer have the blob. Clear the cache, so that a retry asks the manager again.
         self.holders.lock().ignore_poison().remove(image);
         Err(DriverError::retryable(match answers.is_empty() {
             true => format!("{digest} is not here, and there is no other server to ask"),
@@ -111,7 +112,7 @@ impl BlobSource for Peers {
 }
 
 impl Peers {
-    /// Who has an image, asked once. Nobody, if the manager does not say.
+    /// Returns the holders of an image, asking the manager only once. The list is empty if the manager does not reply.
     fn holders(&self, image: &str) -> Arc<[Name]> {
         let known = self.holders.lock().ignore_poison().get(image).cloned();
         known.unwrap_or_else(|| {
@@ -138,7 +139,7 @@ impl Peers {
     }
 }
 
-/// A reader for threads that may block.
+/// Adapts an async stream to [`Read`] for use on a blocking thread.
 struct BlockingReader {
     stream: Pin<Box<dyn AsyncRead + Send>>,
     handle: Handle,
@@ -147,7 +148,7 @@ struct BlockingReader {
 impl Read for BlockingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let stream = &mut self.stream;
-        // The timer has to be made inside the runtime.
+        // The timer must be created inside the Tokio runtime.
         self.handle
             .block_on(async { timeout(READ_TIMEOUT, stream.read(buffer)).await })
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))

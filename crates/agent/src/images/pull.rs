@@ -4,7 +4,7 @@ use crate::engine::context::AgentContext;
 use api::image::LocalImage;
 use driver::{DriverError, image::BlobSource};
 
-/// Gets images, with their content from there.
+/// Ensures that the images are stored locally, fetching missing content from `source`.
 pub fn pull(ctx: &AgentContext, digests: &[String], source: &dyn BlobSource) -> Result<Vec<LocalImage>, DriverError> {
     let images = &ctx.drivers.images;
     digests.iter().map(|digest| images.ensure(digest, source, &|_| {})).collect()

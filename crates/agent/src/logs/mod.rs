@@ -1,4 +1,4 @@
-//! Reading what containers wrote: `<container>.log` and its rotated predecessors, `.1` the newest. Blocking.
+//! Reads container logs: `<container>.log` and its rotated files, of which `.1` is the newest. All functions block.
 
 pub mod previous;
 
@@ -15,45 +15,45 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Lines handed out at a time.
+/// The maximum number of lines returned at a time.
 const BATCH_LINES: usize = 256;
-/// Longest line that is read; the rest of a longer one is dropped.
+/// The maximum length of a line in bytes. The rest of a longer line is dropped.
 const MAX_LINE_BYTES: u64 = 1024 * 1024;
-/// Bytes looked at together when counting lines from the end.
+/// The number of bytes read at a time when counting lines from the end.
 const CHUNK_SIZE: u64 = 64 * 1024;
 
-/// No more files are kept.
+/// The maximum number of files that a log can have.
 const MAX_FILES: usize = Logging::FILES_MAX as usize;
-/// How often the files are listed again when one of them is put aside meanwhile.
+/// How many times to list the files if the log is rotated during the listing.
 const LIST_ATTEMPTS: usize = 8;
 
-/// A file of a log, open: whatever becomes of its name, it can be read, and no other file gets its number.
+/// An open log file. It stays readable if it is renamed or deleted, and its inode number cannot be reused.
 struct LogFile {
     file: File,
     inode: u64,
 }
 
-/// Goes through a container's log, oldest line first, across rotations, for as long as it is asked.
+/// Reads a container's log from the oldest line onwards, following it across rotations.
 pub struct Reader {
     directory: PathBuf,
     container: Name,
     since: Timestamp,
     file: Option<BufReader<File>>,
     inode: u64,
-    /// The file after that one, once it is there.
+    /// The file that follows the current one, once it exists.
     next: Option<LogFile>,
-    /// How far into the file it is.
+    /// The read position in the current file.
     offset: u64,
     partial: Vec<u8>,
-    /// Lines of which only parts have come, of standard output and of standard error.
+    /// The unfinished line of standard output and of standard error, if any.
     pending: [Option<LogLine>; 2],
     end: Option<LogPosition>,
-    /// The file that the end is in is there no more, and so nothing that was before it.
+    /// Whether the file that contains `end` has been deleted, and with it everything before `end`.
     end_deleted: bool,
 }
 
 impl Reader {
-    /// At the first line that `query` wants.
+    /// Opens a log, positioned at the first line that `query` selects.
     pub fn open(directory: &Path, container: &Name, query: &LogQuery) -> io::Result<Self> {
         let mut reader = Self {
             directory: directory.to_owned(),
@@ -79,7 +79,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// The same, with nothing of what was written later than this.
+    /// Makes the reader stop at the position `end`.
     pub fn until(mut self, end: LogPosition) -> Self {
         self.end = Some(end);
         self.end_deleted = self.is_end_deleted();
@@ -94,7 +94,7 @@ impl Reader {
         self.end_deleted || self.end.is_some_and(|end| end.inode == self.inode && self.offset >= end.offset)
     }
 
-    /// The next lines, at most a few hundred; none: that is all for now.
+    /// Returns the next lines, at most [`BATCH_LINES`]. An empty result means that no more are available yet.
     pub fn lines(&mut self) -> io::Result<Vec<LogLine>> {
         let mut lines = Vec::new();
         while lines.len() < BATCH_LINES && !self.is_at_end() {
@@ -116,8 +116,8 @@ impl Reader {
         Ok(lines)
     }
 
-    /// Puts a line together of its parts; none while there are more to come. Its time is that of its end: who begins to follow then sees it,
-    /// and so does who asks for what came since.
+    /// Joins the parts of a line, returning `None` until the last part has arrived. The line gets the timestamp of its last part,
+    /// so clients that start following, or ask for lines since a time, in between still see it.
     fn join(&mut self, part: LogLine) -> Option<LogLine> {
         let open = &mut self.pending[usize::from(part.stderr)];
         if !part.partial && open.is_none() {
@@ -137,19 +137,19 @@ impl Reader {
         Some(line)
     }
 
-    /// Bytes of lines that are not finished.
+    /// Returns the total size in bytes of the unfinished lines.
     pub fn pending_bytes(&self) -> usize {
         self.pending.iter().flatten().map(|line| line.message.len()).sum()
     }
 
-    /// What there is of lines that are not finished; what comes of them later is the rest.
+    /// Returns the unfinished lines as far as they have arrived. Their remainder is later returned as separate lines.
     pub fn flush_pending(&mut self) -> Vec<LogLine> {
         let since = self.since;
         self.pending.iter_mut().filter_map(Option::take).filter(|line| line.at >= since).collect()
     }
 
-    /// At the end of a file: whether there is more to read. What was written to it just before it was put aside may have come after that
-    /// end was seen, so it is read once more when the next file is there, and only then left.
+    /// Handles the end of the current file, and returns whether there is more to read. Data may be appended just before a
+    /// rotation, after the end was seen. So the file is read once more after its successor appears, and only then left.
     fn advance_file(&mut self) -> io::Result<bool> {
         if let Some(next) = self.next.take() {
             self.partial.clear();
@@ -159,7 +159,7 @@ impl Reader {
         if self.inode_of(0) != Some(self.inode) {
             let mut files = self.files()?;
             let at = files.iter().position(|kept| kept.inode == self.inode);
-            // One that is there no more was put aside too often, or removed with the pod.
+            // If the current file is not listed, it was rotated out or removed with the pod.
             let next = at.unwrap_or(files.len()).checked_sub(1);
             self.next = next.map(|next| files.swap_remove(next));
         }
@@ -178,8 +178,8 @@ impl Reader {
         std::fs::metadata(self.path(age)).ok().map(|meta| meta.ino())
     }
 
-    /// The files that there are, newest first. Opened in this order, since a file only ever gets older: one that is put aside meanwhile is
-    /// met twice, and none is passed over.
+    /// Opens the log's files, newest first. Rotation only makes a file older, so in this order a file may be seen twice but is
+    /// never missed.
     fn files(&self) -> io::Result<Vec<LogFile>> {
         let mut files: Vec<LogFile> = Vec::new();
         for _ in 0..LIST_ATTEMPTS {
@@ -212,7 +212,7 @@ impl Reader {
     }
 }
 
-/// Which file, and where in it, the last so many lines begin; the files are given newest first.
+/// Returns the file and offset at which the last `lines` lines start. `files` must be ordered newest first.
 fn tail_start(files: Vec<LogFile>, mut lines: usize) -> io::Result<Option<(LogFile, u64)>> {
     let mut oldest = None;
     for kept in files {
@@ -225,7 +225,7 @@ fn tail_start(files: Vec<LogFile>, mut lines: usize) -> io::Result<Option<(LogFi
     Ok(oldest)
 }
 
-/// The last lines of a container's log; none when they cannot be read.
+/// Returns the last `count` lines of a container's log, or nothing if the log cannot be read.
 pub fn tail(directory: &Path, container: &Name, count: usize) -> Vec<LogLine> {
     let query = LogQuery { tail: Some(count), ..LogQuery::default() };
     let read = |mut reader: Reader| {
@@ -235,7 +235,8 @@ pub fn tail(directory: &Path, container: &Name, count: usize) -> Vec<LogLine> {
     Reader::open(directory, container, &query).and_then(read).unwrap_or_default()
 }
 
-/// Adds to `line` up to the line feed, which is left out; false when it is not there yet. What is read is counted.
+/// Appends bytes to `line` up to but excluding the next line feed, and returns false if there is no line feed yet. The number of
+/// bytes read is added to `count`.
 fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>, count: &mut u64) -> io::Result<bool> {
     loop {
         let buffer = file.fill_buf()?;
@@ -255,14 +256,15 @@ fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>, count: &mut u64) ->
     }
 }
 
-/// How a stored part of a line ends that is not its last ([`LogLine::partial`]).
+/// The suffix of a stored log entry whose line continues in a later entry (see [`LogLine::partial`]).
 const PARTIAL_SUFFIX: &[u8] = b",\"p\":true}";
 
-/// Where the last so many lines begin, or how many there are if they are fewer. One that is not finished is one.
+/// Returns the offset at which the last `lines` lines start, or `Err` with the number of lines if the file has fewer. An
+/// unfinished line counts as a line.
 fn line_from_end(file: &File, lines: usize) -> io::Result<Result<u64, usize>> {
     let length = file.metadata()?.len();
     let (mut end, mut seen) = (length, 0);
-    // In front of each piece, enough to see whether a line goes on at its beginning.
+    // Each chunk overlaps the preceding data, so that a partial-line suffix at the boundary is recognised.
     let before = PARTIAL_SUFFIX.len() as u64;
     let mut buffer = vec![0; usize::try_from((CHUNK_SIZE + before).min(length)).unwrap_or(0)];
     while end > 0 {
@@ -399,7 +401,7 @@ mod tests {
         assert_eq!(numbers(&mut reader), [5, 6]);
     }
 
-    /// However the files are put aside while somebody reads, each line comes once.
+    /// Each line is read exactly once, however the log is rotated during reading.
     #[test]
     fn no_line_is_lost_or_duplicated_during_rotation() {
         const ROUNDS: u64 = 3000;
@@ -411,7 +413,7 @@ mod tests {
             scope.spawn(|| {
                 for round in 0..ROUNDS {
                     log.write("main.log", round * LINES..(round + 1) * LINES);
-                    // Two files behind at most: a third would be gone before it is read.
+                    // Let the reader fall at most two files behind, because a third would be deleted before it is read.
                     while seen.load(Ordering::Acquire) + 2 * LINES < (round + 1) * LINES {
                         std::thread::yield_now();
                     }

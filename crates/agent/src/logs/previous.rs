@@ -1,4 +1,5 @@
-//! Logs of jobs' instances that are gone: a program's last words are asked for when another is in its place already. Blocking.
+//! Keeps the logs of removed job instances, because users often need an instance's last output after it has been replaced. All
+//! functions block.
 
 use api::primitives::name::{InstanceId, Name};
 use std::{
@@ -6,29 +7,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where they are, below the agent's state.
+/// The directory for previous instances' logs, inside the agent's state directory.
 pub const PREVIOUS_LOGS_DIR: &str = "former";
-/// So many instances' logs are kept, those of the youngest.
+/// The maximum number of instances whose logs are kept. The newest are preferred.
 const MAX_INSTANCES: usize = 64;
-/// All of them together are no larger, in bytes.
+/// The maximum total size of the retained logs, in bytes.
 const MAX_TOTAL_BYTES: u64 = 64 << 20;
-/// Between an instance's number and its name, in the name of its directory. It is in neither.
+/// Separates the instance id from the instance name in a directory name. It cannot occur in either.
 const SEPARATOR: char = '@';
 
-/// Takes over the logs of an instance that is about to be removed.
+/// Moves the logs of an instance that is about to be removed below `root`, and prunes old logs.
 pub fn retain_logs(root: &Path, id: InstanceId, name: &str, logs: &Path) -> io::Result<()> {
     fs::create_dir_all(root)?;
     fs::rename(logs, root.join(format!("{id}{SEPARATOR}{}", name.replace('/', "."))))?;
     prune(root)
 }
 
-/// The youngest instance of this name whose logs are kept.
+/// Returns the newest instance with this name whose logs were retained.
 pub fn find(root: &Path, name: &str) -> Option<InstanceId> {
     let name = name.replace('/', ".");
     list_instances(root).into_iter().find(|one| one.name == name).map(|one| one.id)
 }
 
-/// Where the logs of an instance are, and the container whose log that is when none is named.
+/// Returns the directory of an instance's retained logs, and the container to show by default.
 pub fn open(root: &Path, id: InstanceId) -> Option<(PathBuf, Name)> {
     let directory = list_instances(root).into_iter().find(|one| one.id == id)?.path;
     let files = fs::read_dir(&directory).ok()?.flatten();
@@ -36,14 +37,14 @@ pub fn open(root: &Path, id: InstanceId) -> Option<(PathBuf, Name)> {
     names.min().map(|first| (directory, first))
 }
 
-/// One that is gone.
+/// A removed instance whose logs were retained.
 struct PreviousInstance {
     id: InstanceId,
     name: String,
     path: PathBuf,
 }
 
-/// All, the youngest first.
+/// Lists all instances with retained logs, newest first.
 fn list_instances(root: &Path) -> Vec<PreviousInstance> {
     let entries = fs::read_dir(root).into_iter().flatten().flatten();
     let read = |entry: fs::DirEntry| {
@@ -55,7 +56,7 @@ fn list_instances(root: &Path) -> Vec<PreviousInstance> {
     all
 }
 
-/// Removes the oldest, as far as they are too many or too large.
+/// Deletes the oldest logs until the limits on count and total size are met.
 fn prune(root: &Path) -> io::Result<()> {
     let mut left = MAX_TOTAL_BYTES;
     for (place, one) in list_instances(root).into_iter().enumerate() {

@@ -1,6 +1,8 @@
-//! A server that accepts no inbound connection calls back: the manager sends a number, and the agent opens a connection for it.
+//! Lets the manager reach a server that accepts no inbound connections. The manager sends a call id, and the agent opens an
+//! outbound connection for it.
 //!
-//! That connection is joined to the agent's own port on loopback. The caller speaks mTLS through it, as over any other.
+//! That connection is spliced to the agent's own API port on loopback. The caller uses mTLS through it, as on a direct
+//! connection.
 
 use api::{Error, Result, path::AGENT_CALLS};
 use base::supervise::Scope;
@@ -9,14 +11,14 @@ use std::{convert::Infallible, net::SocketAddr, time::Duration};
 use tokio::{net::TcpStream, sync::watch, time::timeout};
 use wire::client::Client;
 
-/// The caller has given up by then.
+/// The timeout for opening a callback connection. The caller has given up by then.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Answers the manager's calls.
+/// Opens callback connections at the manager's request.
 pub struct Callback {
-    /// The agent's own API.
+    /// The address of the agent's own API.
     pub api: SocketAddr,
-    /// Connections live here, so that they outlast a session.
+    /// The scope that callback connections run in, so that they outlast a session.
     pub scope: Scope,
 }
 

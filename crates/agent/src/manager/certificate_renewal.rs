@@ -1,4 +1,4 @@
-//! Certificates of servers end. Each server asks for its next one long before, with the key that it has.
+//! Renews the server's certificate long before it expires, keeping the same private key.
 
 use crate::Options;
 use api::{Result, Span, Timestamp, path::AGENT_RENEW};
@@ -6,20 +6,21 @@ use http::Method;
 use std::{sync::Arc, time::Duration};
 use wire::{authority::signing_request_for, client::Client, identity::Identity};
 
-/// The next certificate is asked for when the present one has less time left than this: a third of a year, so that a server may be switched
-/// off for a season, and a manager be away for weeks.
+/// The certificate is renewed when it has less than this left. Four months allow for a server that is switched off for a season,
+/// or a manager that is down for weeks.
 const RENEW_BEFORE_EXPIRY: Span = Span::seconds(120 * 24 * 3600);
-/// Looked at this often.
+/// How often the expiry date is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
-/// Pause after a manager did not answer or did not want to.
+/// The delay before retrying after the manager did not reply or refused.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// The manager has so long to answer.
+/// The timeout for the renewal request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Keeps another identity, which the next process begins with.
+/// A callback that stores the renewed identity for the next agent process.
 pub type OnRenewed = Arc<dyn Fn(&Identity) -> Result<()> + Send + Sync>;
 
-/// Looks for ever, or until there is another certificate: then this process has to begin anew.
+/// Checks the certificate periodically. After a renewal it returns an error, so that the process restarts with the new
+/// certificate.
 pub async fn run(options: Options) -> std::result::Result<(), String> {
     loop {
         let now = Timestamp(base::env::now_millis());

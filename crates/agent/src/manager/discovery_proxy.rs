@@ -1,4 +1,4 @@
-//! The socket by which discovery endpoints on this server reach the manager: they can ask it about services, and about nothing else.
+//! The socket through which service discovery endpoints on this server reach the manager. Only discovery requests are forwarded.
 
 use api::{path::DISCOVERY, spec::limits::REQUEST_BODY};
 use axum::{
@@ -12,7 +12,7 @@ use http::{Method, StatusCode};
 use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf};
 use wire::{client::Client, server::ApiError};
 
-/// Serves it until the scope ends.
+/// Serves the discovery socket until the scope stops.
 pub async fn serve(manager: Client, path: PathBuf, scope: Scope) -> Result<(), String> {
     if let Some(folder) = path.parent() {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
@@ -27,7 +27,8 @@ async fn forward(State(manager): State<Client>, request: Request) -> Result<axum
     manager.forward(request).await.map_err(ApiError::from)
 }
 
-/// Many are small and follow one another: they share connections, for greeting the manager anew takes longer than being answered.
+/// Relays discovery commands to the manager. They are often small and frequent, so they share connections: a new handshake takes
+/// longer than the request.
 async fn submit(State(manager): State<Client>, commands: Bytes) -> Result<(StatusCode, Bytes), ApiError> {
     manager.relay(Method::POST, DISCOVERY, commands).await.map_err(ApiError::from)
 }

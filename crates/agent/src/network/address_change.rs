@@ -1,5 +1,5 @@
-//! The address at which others reach this server, when it becomes another: laptops come into other networks, and DHCP lends addresses for a
-//! time only. And the manager's, which calls the servers that look for it where it was.
+//! Handles address changes of this server and of the manager. A server's address changes when a laptop joins another network or a
+//! DHCP lease ends. A manager whose address has changed announces the new one to the other servers.
 
 use api::{Error, Result};
 use std::{
@@ -10,10 +10,10 @@ use std::{
     },
 };
 
-/// Remembers another address of the manager, which the next process begins with.
+/// A callback that stores the manager's new address for the next agent process.
 pub type OnManagerMoved = Arc<dyn Fn(SocketAddr) -> Result<()> + Send + Sync>;
 
-/// The manager as this process knows it.
+/// The manager's address as this process uses it, and whether it is currently connected.
 pub struct ManagerLocation {
     address: SocketAddr,
     connected: AtomicBool,
@@ -21,18 +21,19 @@ pub struct ManagerLocation {
 }
 
 impl ManagerLocation {
-    /// At this address, not heard yet.
+    /// Creates the value for a manager at `address`, initially not connected.
     pub const fn new(address: SocketAddr, follow: OnManagerMoved) -> Self {
         Self { address, connected: AtomicBool::new(false), follow }
     }
 
-    /// There is a session with it, or there is none.
+    /// Records whether a session with the manager is open.
     pub fn set_connected(&self, connected: bool) {
         self.connected.store(connected, Ordering::Relaxed);
     }
 
-    /// A manager says that it is there. Whether this process has to begin anew to find it. As long as one is heard where it was, another
-    /// is not believed: it may be its copy.
+    /// Handles a manager announcing its address, and returns whether this process must restart to connect to it. While the
+    /// manager at the old address is still connected the announcement is rejected, because it may come from a copy of that
+    /// manager.
     pub fn handle_announcement(&self, from: SocketAddr) -> Result<bool> {
         if from == self.address {
             return Ok(false);
@@ -44,7 +45,7 @@ impl ManagerLocation {
     }
 }
 
-/// Somebody outside: an address that is reserved for documentation (RFC 5737). Nothing is sent there.
+/// An external address for route lookups, from the range reserved for documentation (RFC 5737). Nothing is sent to it.
 const ROUTE_LOOKUP_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
 /// Whether an interface of this server has this address.
@@ -52,10 +53,10 @@ pub fn is_local_address(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// The address that others shall use: the one that was chosen, for as long as the server has it, else the one that it speaks from. None
-/// while it has none.
+/// Returns the address at which other servers should reach this one: `chosen` while the server still has it, otherwise the source
+/// address of its outgoing connections. Returns `None` while the server has no address.
 pub fn current_address(chosen: IpAddr, manager: SocketAddr) -> Option<IpAddr> {
-    // The server was alone when it was made a cluster, without any network.
+    // A loopback address means that the cluster was created on a server without a network.
     if !chosen.is_loopback() && is_local_address(chosen) {
         return Some(chosen);
     }
@@ -96,7 +97,7 @@ mod tests {
     #[test]
     fn an_address_is_kept_for_as_long_as_it_is_there() {
         let address = |text: &str| -> IpAddr { text.parse().unwrap() };
-        // All of this network is every machine's own.
+        // Every address in 127.0.0.0/8 is local.
         let (own, foreign) = (address("127.0.0.9"), address("192.0.2.77"));
         assert!(is_local_address(own) && !is_local_address(foreign));
         for chosen in [own, foreign] {

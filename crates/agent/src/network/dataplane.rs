@@ -1,4 +1,4 @@
-//! The kernel's network state of this server, computed from what it was told. Pure.
+//! Computes the desired kernel network state of this server from its assignment, without side effects.
 
 use crate::pod::desired::{Desired, is_unprivileged_system};
 use api::{
@@ -19,7 +19,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
+/// Computes all of Roost's network state except the pods' own links. Segments are sorted by number.
 pub fn dataplane(assignment: &Assignment) -> Dataplane {
     let network = &assignment.network;
     let mut segments: Vec<_> = assignment.networks.values().cloned().collect();
@@ -37,7 +37,8 @@ pub fn dataplane(assignment: &Assignment) -> Dataplane {
     }
 }
 
-/// Pods that accept connections only from some addresses. The kernel takes no ranges that overlap.
+/// Maps the address of each pod with an allow list to the ranges that may connect to it. The ranges are aggregated, because the
+/// kernel rejects overlapping ones.
 fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
     let pods = assignment.pods.values().filter_map(|pod| Some((pod, &assignment.templates.get(&pod.template)?.allow)));
     let fenced = pods.filter(|(_, allow)| !allow.is_empty()).flat_map(|(pod, allow)| {
@@ -68,8 +69,8 @@ pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> 
     }
 }
 
-/// A pod's links to further networks. Without one to the cluster's own, the first of them leads out. The first with IPv6 has
-/// the IPv6 default route.
+/// Computes a pod's links to additional networks. If the pod is not in the cluster's default network, the first of these links
+/// has the default route. The first link with IPv6 has the IPv6 default route.
 fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> {
     let networks = &assignment.networks;
     let has_default6 = assignment.network.ipv6.is_some() && told.template.network == NetworkMode::Cluster;
@@ -80,7 +81,7 @@ fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> 
         let out = at == 0 && told.template.network == NetworkMode::Attached;
         let bridge = segment.bridge();
         let beyond = (segment.range != segment.subnet).then_some(segment.range);
-        // Who is here as well as there needs no way around.
+        // A pod that is attached to the other network too needs no route to it.
         let is_own = |range: &Ipv4Net| {
             let leased = told.pod.leases.iter().any(|lease| range.contains(&lease.address));
             leased || told.template.network == NetworkMode::Cluster && range.contains(&told.pod.address)

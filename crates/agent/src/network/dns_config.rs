@@ -1,4 +1,4 @@
-//! What a pod is told of names: its own, others', and whom it may ask for more. Pure.
+//! Computes a pod's host name, `/etc/hosts` entries and `/etc/resolv.conf`. It does no I/O.
 
 use crate::network::dataplane;
 use api::{
@@ -7,11 +7,11 @@ use api::{
 };
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Options of resolv.conf(5) unless others are asked for: names of the cluster without their domain, and short patience, since the DNS
+/// The default resolv.conf(5) options. Cluster names resolve without their domain, and the timeout is short because the DNS
 /// server is on the same machine.
 const DEFAULT_OPTIONS: [&str; 3] = ["ndots:1", "timeout:2", "attempts:3"];
 
-/// The address at which a pod is reached from its own server: its own, or the server's where it has none.
+/// Returns the address at which a pod is reached from its own server: the pod's address, or the server's if the pod has none.
 pub fn address(template: &PodTemplate, own: Ipv4Addr, network: &NetworkAssignment) -> Ipv4Addr {
     match (template.network, network.underlay) {
         (NetworkMode::Cluster | NetworkMode::Attached, _) => own,
@@ -20,7 +20,8 @@ pub fn address(template: &PodTemplate, own: Ipv4Addr, network: &NetworkAssignmen
     }
 }
 
-/// Its name: the one asked for, the server's where it shares that, else its own in the cluster.
+/// Returns a pod's host name. A configured name wins. Otherwise it is the server's name if the pod shares the host's network or
+/// UTS namespace, and else the pod's name in the cluster.
 pub fn hostname(template: &PodTemplate, own: &str, server: &str) -> String {
     let servers = template.shared.uts || template.network == NetworkMode::Host;
     match &template.naming.hostname {
@@ -30,7 +31,7 @@ pub fn hostname(template: &PodTemplate, own: &str, server: &str) -> String {
     }
 }
 
-/// Further lines of `/etc/hosts`.
+/// Returns the extra entries for a pod's `/etc/hosts`. An entry without an address points to the server.
 pub fn hosts(template: &PodTemplate, network: &NetworkAssignment) -> Vec<(String, IpAddr)> {
     let server = match template.network {
         NetworkMode::Cluster | NetworkMode::Attached => IpAddr::V4(dataplane::gateway(network.subnet)),
@@ -39,14 +40,14 @@ pub fn hosts(template: &PodTemplate, network: &NetworkAssignment) -> Vec<(String
     template.naming.hosts.iter().map(|host| (host.name.clone(), host.address.unwrap_or(server))).collect()
 }
 
-/// As in resolv.conf(5): our DNS server and domain, or those asked for.
+/// Renders a pod's resolv.conf(5). It uses the cluster's DNS server and domain, unless `naming` overrides them.
 pub fn resolv_conf(naming: &DnsOptions, network: &NetworkAssignment) -> String {
     let own = [IpAddr::V4(dataplane::gateway(network.subnet))];
     let servers = if naming.servers.is_empty() { &own[..] } else { &naming.servers };
     let mut lines: Vec<String> = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     match naming.search.as_slice() {
         [] => lines.push(format!("search {}\n", network.domain)),
-        // As in docker: none at all.
+        // As in Docker, `.` means no search domains.
         [only] if only == "." => {}
         search => lines.push(format!("search {}\n", search.join(" "))),
     }

@@ -1,4 +1,4 @@
-//! Keeps the kernel's network as the assignment says: at once when that changes, and verified now and then.
+//! Keeps the kernel's network in line with the assignment: immediately after a change, and periodically to repair drift.
 
 use crate::{engine::context::AgentContext, network::dataplane};
 use api::{
@@ -16,13 +16,13 @@ use base::{
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The network is made true again this often: a firewall that is restarted removes all rules, and a network service all links that it does not
-/// know. Where nothing was changed that is a few questions to the kernel.
+/// How often the dataplane is reapplied. A restarted firewall removes all rules, and a restarted network service removes links
+/// that it does not manage. If nothing has changed, this costs only a few kernel queries.
 const REAPPLY_INTERVAL: Duration = Duration::from_secs(2);
-/// What else there is on the server is looked at this often: firewalls that are in the way, ports of programs.
+/// How often the server is scanned for interfering firewalls and for ports used by other programs.
 const HOST_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Looks for ever.
+/// Reconciles the dataplane until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     reconcile::run(&ctx.network, REAPPLY_INTERVAL, || reconcile_once(Arc::clone(&ctx))).await
 }
@@ -49,7 +49,7 @@ async fn reconcile_once(ctx: Arc<AgentContext>) -> Outcome {
     }
 }
 
-/// The generation this server is told of, and what has to be made for it: nothing when it is what was made lately.
+/// Returns the assignment's generation and the dataplane to apply. The dataplane is `None` if the same one was applied recently.
 fn pending_dataplane(ctx: &AgentContext) -> Option<(u64, Option<Dataplane>)> {
     let state = ctx.lock();
     let assignment = state.assignment.as_ref()?;
@@ -89,7 +89,7 @@ async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String
     if let Some((problems, held)) = seen {
         ctx.set_problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
         let mut state = ctx.lock();
-        // Ephemeral UDP ports mostly belong to clients that wait for an answer, so reports leave them out.
+        // Ephemeral UDP ports mostly belong to clients that are waiting for a reply, so reports omit them.
         state.ports =
             held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT).collect();
         state.verified = Some(now);
@@ -102,7 +102,7 @@ async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String
     Ok(())
 }
 
-/// Does this server's part of a key rotation. When that fails the old key stays in use, and the next look tries again.
+/// Performs this server's part of a key rotation. If that fails, the old key stays in use and the next pass retries.
 async fn rotate(ctx: &AgentContext, rotation: Option<Rotation>) -> Option<OwnKeys> {
     let keys = Arc::clone(&ctx.drivers.keys);
     let done = match rotation {
@@ -114,7 +114,8 @@ async fn rotate(ctx: &AgentContext, rotation: Option<Rotation>) -> Option<OwnKey
     done.ok().flatten()
 }
 
-/// The network without the published ports that programs of the server have: those were there first.
+/// Returns the dataplane without the published ports that other programs on the server already use. Those programs take
+/// precedence.
 fn without_taken_ports(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
     let mut open = wanted.clone();
     open.routes.retain(|route| route.count > 1 || !taken.iter().any(|held| route.ports().contains(held.port, held.protocol)));

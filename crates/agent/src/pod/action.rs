@@ -1,4 +1,4 @@
-//! Steps with everything needed to take them: collected under the lock, taken without it.
+//! Executes pod steps. The inputs of a step are collected under the state lock, and the step then runs without the lock.
 
 use crate::{
     engine::{
@@ -35,7 +35,7 @@ use driver::{
 };
 use std::{path::PathBuf, sync::Arc};
 
-/// A step with everything needed to take it.
+/// A [`Step`] together with all the inputs needed to execute it.
 pub enum Action {
     Pull(Vec<String>, Arc<dyn BlobSource>),
     Link(api::network::dataplane::PodLink),
@@ -49,13 +49,13 @@ pub enum Action {
     SaveRecord,
     Fail(Option<api::Name>, String),
     CountConnections,
-    /// Counts the connections of a pod in the server's network, by its main process.
+    /// Counts the connections of a pod in the host network, given the pid of its main process.
     CountHostConnections(Option<u32>),
     Remove(Option<Arc<dyn Runtime>>, String),
     Unlink,
 }
 
-/// What came of it.
+/// The result of a successful [`Action`].
 pub enum ActionResult {
     Pulled(Vec<LocalImage>),
     Linked(PathBuf, std::net::Ipv4Addr, Vec<ExtraLink>),
@@ -71,7 +71,7 @@ pub enum ActionResult {
 }
 
 impl Action {
-    /// Everything the step needs, taken under the lock.
+    /// Collects the inputs of a step from the locked state.
     pub fn from_step(ctx: &AgentContext, state: &State, id: InstanceId, step: &Step) -> Result<Self, DriverError> {
         let pod = state.pods.get(&id).ok_or_else(|| DriverError::fatal("the pod is forgotten"))?;
         let runtime = |kind| ctx.runtime(kind).ok_or_else(|| runtime_unavailable(ctx, kind));
@@ -102,7 +102,7 @@ impl Action {
                 Self::CountHostConnections(pod.status.as_ref().and_then(|status| status.pid))
             }
             Step::CountConnections => Self::CountConnections,
-            // What cannot run here has left nothing here.
+            // If this kind of container cannot run here, there is nothing for a runtime to remove.
             Step::Remove if pod.status.is_none() => Self::Remove(ctx.runtime(pod.record.kind), pod.record.display.clone()),
             Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), pod.record.display.clone()),
             Step::Unlink => Self::Unlink,
@@ -138,7 +138,7 @@ impl Action {
         Ok(Self::Run(Box::new(run), runtime, record, Delivery::new(told, None, &ctx.projected_dir.join(id.to_string()))))
     }
 
-    /// Takes the step.
+    /// Executes the action, using a blocking thread for driver calls.
     pub async fn perform(self, ctx: &Arc<AgentContext>, id: InstanceId) -> Result<ActionResult, DriverError> {
         let action = match self {
             Self::Deliver(delivery) => return projected_writer::deliver(ctx, id, delivery).await.map(ActionResult::Delivered),
@@ -172,7 +172,7 @@ impl Action {
             }
             Self::Stop(runtime, grace) => ActionResult::Status(runtime.stop(id, grace)?),
             Self::StopForRestart(runtime, grace, record) => {
-                // First, so that whoever comes after us knows that it is to be started again.
+                // Write the record first, so that the next agent restarts the pod if this one dies.
                 ctx.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
                 ActionResult::Status(runtime.stop(id, grace)?)
             }
@@ -194,7 +194,7 @@ impl Action {
             Self::Remove(runtime, name) => {
                 if is_job(&name) {
                     let logs = ctx.drivers.inspect.log_directory(id);
-                    // One that never ran has none. Without room for them they go.
+                    // A pod that never ran has no logs. If there is no space to keep the logs, they are lost.
                     let _ = previous::retain_logs(&ctx.state_dir.join(previous::PREVIOUS_LOGS_DIR), id, &name, &logs);
                 }
                 runtime.map_or(Ok(()), |runtime| volumes::remove_pod(ctx, runtime.as_ref(), id, &name))?;
@@ -221,7 +221,7 @@ fn reset_delegated_network(ctx: &AgentContext, id: InstanceId, runtime: &dyn Run
     Ok(())
 }
 
-/// Why containers of this kind cannot run here.
+/// Returns an error that explains why containers of this kind cannot run on this server.
 pub fn runtime_unavailable(ctx: &AgentContext, kind: ContainerKind) -> DriverError {
     let infos = ctx.drivers.runtimes.iter().map(|runtime| runtime.info());
     let why = infos.filter(|info| info.kind == kind).find_map(|info| info.unavailable);
@@ -239,7 +239,7 @@ fn not_assigned() -> DriverError {
     DriverError::retryable("nothing is told of it any more")
 }
 
-/// A pod as it would be run now, in this namespace, and what would run it.
+/// Resolves the pod as it would be started now in the given network namespace, and returns it with its runtime.
 pub fn pod_run(
     ctx: &AgentContext,
     state: &State,
@@ -279,7 +279,7 @@ fn container_kind(template: &PodTemplate) -> Result<ContainerKind, DriverError> 
     }
 }
 
-/// A drain that cannot count waits for its time-out.
+/// Counts a pod's connections. If that fails the result is `None`, and the drain waits for its timeout.
 fn count_connections(network: &dyn Network, id: InstanceId) -> Option<u32> {
     network.connections(id).inspect_err(|error| tracing::warn!(%id, %error, "connections cannot be counted")).ok()
 }

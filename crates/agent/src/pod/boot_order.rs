@@ -1,40 +1,40 @@
-//! The order in which system containers come up when their server starts: lower numbers first, one after the other, with a pause
-//! after each that asks for one. Those without a number start at once, beside all others. Pure.
+//! Computes the order in which system containers start when their server boots, without side effects. Containers with an
+//! autostart order start one at a time, lowest number first, each followed by its configured delay. Containers without one start
+//! immediately.
 
 use api::{InstanceId, spec::system::SystemRules};
 use std::time::Duration;
 
-/// Time between two looks at whether the one before has come up.
+/// How often to check whether an earlier container in the boot order has started.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A place in the line.
+/// One entry in the boot order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BootEntry {
-    /// Whose.
     pub id: InstanceId,
-    /// Pause after it.
+    /// How long later entries wait after this one has started.
     pub delay: Duration,
 }
 
-/// Where one stands that others wait for.
+/// The state of a pod that comes earlier in the boot order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PredecessorState {
-    /// About to be started.
+    /// The pod is about to be started.
     Starting,
-    /// Runs for so long.
+    /// The pod has been running for this long.
     Up(Duration),
-    /// Cannot be started now, has ended, or is not wanted any more: nobody waits for it.
+    /// The pod cannot start now, has exited or is no longer wanted, so later pods do not wait for it.
     Skipped,
 }
 
-/// Puts those that have a number in order; equal numbers by name.
+/// Sorts the pods that have an autostart order by that number, then by name.
 pub fn boot_order<'a>(starting: impl Iterator<Item = (InstanceId, &'a str, &'a SystemRules)>) -> Vec<BootEntry> {
     let mut all: Vec<_> = starting.filter_map(|(id, name, rules)| Some((rules.autostart_order?, name, id, rules))).collect();
     all.sort_by_key(|(order, name, id, _)| (*order, *name, *id));
     all.into_iter().map(|(.., id, rules)| BootEntry { id, delay: rules.autostart_delay.duration() }).collect()
 }
 
-/// How long one still has to wait; none when it is its turn, or when it is not in the line.
+/// Returns how long a pod must still wait, or `None` if it may start now or is not in the boot order.
 pub fn remaining_wait(
     order: &[BootEntry],
     id: InstanceId,

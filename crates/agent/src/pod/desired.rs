@@ -1,4 +1,4 @@
-//! What the control plane says of one pod. Pure.
+//! The desired state of one pod, as a view into the assignment.
 
 use api::{
     assignment::{PodAssignment, ProjectedContent},
@@ -7,35 +7,34 @@ use api::{
 };
 use std::collections::BTreeMap;
 
-/// What the control plane says of a pod.
+/// The desired state of a pod, borrowed from the assignment.
 #[derive(Clone, Copy)]
 pub struct Desired<'a> {
-    /// Its line in the assignment.
+    /// The pod's entry in the assignment.
     pub pod: &'a PodAssignment,
-    /// Its template.
     pub template: &'a PodTemplate,
-    /// What files are made of.
+    /// The contents of the configs and secrets from which projected files are written.
     pub file_sources: &'a BTreeMap<String, ProjectedContent>,
 }
 
 impl Desired<'_> {
-    /// An instance of a job.
+    /// Whether the pod is an instance of a job.
     pub fn is_job(&self) -> bool {
         is_job(&self.pod.display)
     }
 
-    /// Time that its stop may take.
+    /// Returns the grace period for stopping the pod.
     pub fn grace(&self) -> Span {
         self.pod.grace.unwrap_or(self.template.stop_grace)
     }
 
-    /// What is done when its program ends by itself.
+    /// Returns the pod's restart policy, which is that of its first container.
     pub fn restart(&self) -> Restart {
         self.template.containers.first().map_or(Restart::No, |first| first.restart)
     }
 }
 
-/// Whether this is the name of a job's instance: by the slash, which container names cannot have.
+/// Whether a display name belongs to a job's instance. Those names contain a slash, which container names cannot.
 pub fn is_job(display: &str) -> bool {
     display.contains('/')
 }

@@ -1,4 +1,4 @@
-//! Commands in containers: the ends of their streams without threads, and their end when nobody waits for them any more.
+//! Runs commands in containers. Their streams are handled asynchronously, and a command is killed when its handle is dropped.
 
 use crate::{engine::context::AgentContext, pod::desired::is_job};
 use api::{
@@ -26,25 +26,26 @@ nix::ioctl_write_ptr_bad!(set_window_size, nix::libc::TIOCSWINSZ, Winsize);
 
 /// Bytes read from a stream at a time.
 pub const CHUNK_SIZE: usize = 16 * 1024;
-/// A command waits so long for a pod that is frozen for a snapshot, a copy or a backup.
+/// How long a command waits for a pod that is frozen for a snapshot, a copy or a backup.
 const THAW_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time between two looks whether it still is.
+/// How often to check whether the pod is still frozen.
 const THAW_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The host's end of a pipe or terminal.
 pub struct Pipe(AsyncFd<File>);
 
 impl Pipe {
-    /// Takes it over. Its other end keeps its own flags.
+    /// Makes the file non-blocking and registers it with Tokio. The flags of the other end are not affected.
     pub fn new(file: File) -> io::Result<Self> {
         let flags = OFlag::from_bits_truncate(fcntl(file.as_fd(), FcntlArg::F_GETFL)?);
         fcntl(file.as_fd(), FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
-        // SAFETY: a `File` is one descriptor, open until it is dropped, and is never exchanged for another here.
+        // SAFETY: a `File` owns one descriptor, which stays open until the file is dropped and is never replaced here.
         let registered = unsafe { AsyncFd::register(file) };
         registered.map(Self).map_err(io::Error::from)
     }
 
-    /// Some bytes; 0 at the end. A terminal nobody is on the other side of any more answers EIO, which is its end.
+    /// Reads some bytes, returning 0 at end of file. A terminal returns `EIO` once its other side is closed, which is treated as
+    /// end of file.
     pub async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let mut ready = self.0.readable().await?;
@@ -56,7 +57,6 @@ impl Pipe {
         }
     }
 
-    /// All bytes.
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let mut ready = self.0.writable().await?;
@@ -69,7 +69,7 @@ impl Pipe {
         Ok(())
     }
 
-    /// Tells the terminal behind it how large its window is.
+    /// Sets the window size of the terminal.
     pub fn resize(&self, columns: u16, rows: u16) {
         let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
         // SAFETY: the descriptor is open for as long as `self` is, and `size` is what TIOCSWINSZ reads (ioctl_tty(2)).
@@ -79,14 +79,14 @@ impl Pipe {
         }
     }
 
-    /// Reads and throws away, until the end.
+    /// Reads and discards all data until end of file.
     pub async fn drain(&self) {
         let mut buffer = [0; 1024];
         while matches!(self.read(&mut buffer).await, Ok(1..)) {}
     }
 }
 
-/// Leads to who looks after a command. When it is dropped before the command has ended, all of it is ended.
+/// The socket to a command's exec monitor. Dropping it before the command has exited kills the command and its descendants.
 pub struct ExecControl(UnixStream);
 
 impl ExecControl {
@@ -97,22 +97,24 @@ impl ExecControl {
         }
     }
 
-    /// What the command leaves running ends with it, and what is cut off is given no time.
+    /// Makes the monitor kill any processes that the command leaves running. An aborted command is then killed without a grace
+    /// period.
     pub fn kill_leftovers(&self) {
         self.send_byte(KILL_LEFTOVERS);
     }
 
-    /// It runs on when this is dropped.
+    /// Lets the command keep running after this value is dropped.
     pub fn detach(&self) {
         self.send_byte(DETACH);
     }
 
     fn send_byte(&self, byte: u8) {
-        // Not by way of the runtime, which at first does not know that there is room. There always is: it is read at once.
+        // Bypass Tokio, which does not yet consider a new socket writable. The buffer always has space, because the monitor reads
+        // immediately.
         let _ = nix::unistd::write(&self.0, &[byte]);
     }
 
-    /// Until the command has ended: its exit code.
+    /// Waits until the command exits, and returns its exit code.
     pub async fn wait(&self) -> Result<i32> {
         let gone = || Error::failed(EXEC_MONITOR_GONE);
         let (mut code, mut here) = ([0; 4], 0);
@@ -128,20 +130,19 @@ impl ExecControl {
     }
 }
 
-/// A command that runs.
+/// A running command and its streams.
 pub struct RunningCommand {
     /// Standard input, or the terminal.
     pub stdin: Option<Pipe>,
-    /// Standard output.
     pub stdout: Option<Pipe>,
-    /// Standard error.
     pub stderr: Option<Pipe>,
-    /// Holds it.
+    /// The socket to the exec monitor. Dropping it kills the command.
     pub control: ExecControl,
 }
 
 impl RunningCommand {
-    /// Without its client: what it says is read by nobody, and its terminal stays, since a program whose terminal has gone ends.
+    /// Lets the command run to completion without a client. Its output is discarded. Its terminal is kept open, because closing
+    /// it would terminate the program.
     pub async fn run_detached(self) {
         self.control.detach();
         let drain = |pipe: Option<Pipe>| async move {
@@ -153,7 +154,7 @@ impl RunningCommand {
     }
 }
 
-/// Starts a command in a container that runs.
+/// Starts a command in a running container. If the pod is temporarily frozen, this waits for it to be thawed.
 pub async fn start(ctx: &Arc<AgentContext>, id: InstanceId, request: ExecRequest) -> Result<RunningCommand> {
     let runtime = runtime(ctx, id)?;
     if request.command.is_empty() {
@@ -174,7 +175,7 @@ pub async fn start(ctx: &Arc<AgentContext>, id: InstanceId, request: ExecRequest
     }
 }
 
-/// What runs a pod that is up, or the sentence that says that it is not.
+/// Returns the runtime of a pod that is up, or an error that explains that the pod is not running.
 pub fn runtime(ctx: &AgentContext, id: InstanceId) -> Result<Arc<dyn Runtime>> {
     let display = match ctx.lock().pods.get(&id) {
         Some(pod) if pod.is_up() => None,
@@ -192,7 +193,7 @@ fn not_running(name: &str) -> Error {
     Error::conflict(format!("container {name} does not run"))
 }
 
-/// The sentence about an instance that is not here.
+/// Returns the error for an instance that is not on this server.
 pub fn instance_not_found(id: InstanceId) -> Error {
     Error::not_found(format!("instance {id} is not on this server"))
 }
@@ -208,7 +209,8 @@ fn from_handle(handle: ExecHandle) -> io::Result<RunningCommand> {
     })
 }
 
-/// Runs a command for its exit code: what a check does. Its output is thrown away; nothing of it is left when it has ended, or after `most`.
+/// Runs a command and succeeds if it exits with 0, as a health check does. The output is discarded. All its processes are killed
+/// when it exits or when `limit` has passed.
 pub async fn run_to_end(
     ctx: &Arc<AgentContext>,
     id: InstanceId,

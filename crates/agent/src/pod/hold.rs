@@ -1,5 +1,5 @@
-//! Leaving a pod alone while its files are read: nothing is started, stopped or removed meanwhile, and, if asked for, its
-//! processes stand still. It counts as running all the while, so that names and routes keep leading to it.
+//! Holds a pod while its files are read: it is not started, stopped or removed, and its processes are optionally frozen. The pod
+//! still counts as running, so it stays in DNS and routes.
 
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -13,19 +13,19 @@ use api::{
 use driver::runtime::PodState;
 use std::{sync::Arc, thread::sleep, time::Duration};
 
-/// Longest wait until nobody else is busy with the pod: most stops and other readings are over by then.
+/// How long to wait for another operation on the pod to finish. Most stops and other holds are over by then.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two looks.
+/// How often to check whether the pod is available.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A pod that is left alone until this is dropped.
+/// A guard that keeps the pod's worker from acting on it until the guard is dropped.
 pub struct Hold {
     ctx: Arc<AgentContext>,
     id: InstanceId,
 }
 
 impl Hold {
-    /// Waits for whoever is busy with it. On a thread that may block.
+    /// Acquires a hold, waiting for any other operation on the pod to finish. This blocks.
     pub fn acquire(ctx: &Arc<AgentContext>, id: InstanceId) -> Result<Self> {
         let began = base::env::timer();
         loop {
@@ -43,7 +43,7 @@ impl Hold {
         }
     }
 
-    /// Holds its processes still, unless they do not move anyway.
+    /// Freezes the pod's processes, unless the pod is already frozen or stopped.
     pub fn freeze(&mut self) -> Result<()> {
         let runs = |state: &State| {
             let status = state.pods.get(&self.id).and_then(|pod| pod.status.as_ref());
@@ -58,7 +58,7 @@ impl Hold {
             Ok(()) => self.record_frozen(true),
             Err(error) => {
                 self.mark_frozen(false);
-                // One that has ended just now does not move either.
+                // The error does not matter if the pod has just exited.
                 if runs(&self.ctx.lock()) {
                     return Err(Error::failed(error.message));
                 }
@@ -80,7 +80,7 @@ impl Hold {
         }
     }
 
-    /// Whether we hold it still, and nobody wants it so.
+    /// Returns whether this hold froze the pod and the assignment does not want it frozen.
     fn should_thaw(&self) -> bool {
         let state = self.ctx.lock();
         let still = state.pods.get(&self.id).is_some_and(|pod| pod.held == Some(true));
@@ -91,7 +91,7 @@ impl Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         if self.should_thaw() {
-            // When this fails its worker goes on trying: frozen is not what it is told.
+            // If thawing fails, the pod's worker retries, because the assignment does not want the pod frozen.
             match self.ctx.runtime_of(self.id).map(|runtime| runtime.freeze(self.id, false)) {
                 Some(Ok(())) => self.record_frozen(false),
                 Some(Err(error)) => tracing::warn!(id = %self.id, %error, "still held after it was read"),

@@ -1,4 +1,5 @@
-//! What the agent knows of one pod: remembered, seen, and how it went so far. No effects here: transitions and questions only.
+//! The agent's state for one pod: its persistent record, its observed status and its recent history. This module has only state
+//! transitions and queries, no side effects.
 
 pub mod action;
 pub mod boot_order;
@@ -34,59 +35,60 @@ use tokio::{
     time::Instant,
 };
 
-/// A program that ran this long was not in trouble: its next pause is short again.
+/// The restart backoff is reset after a run that lasted at least this long.
 const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
-/// First and longest pause before a program that ended is started again.
+/// The initial and maximum delay before an exited program is restarted.
 const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
-/// First and longest pause before a step that failed is tried again.
+/// The initial and maximum delay before a failed step is retried.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-/// One pod.
+/// The agent's in-memory state for one pod.
 pub struct Pod {
-    /// Remembered on disk.
+    /// The part of the pod's state that is stored in the ledger.
     pub record: PodRecord,
-    /// As the runtime last said.
+    /// The status that the runtime last reported.
     pub status: Option<PodStatus>,
-    /// A namespace or link is here.
+    /// Whether the pod has a network namespace or link on this server.
     pub linked: bool,
-    /// Its namespace, once made or verified.
+    /// The pod's network namespace, once it has been created or verified.
     pub netns: Option<PathBuf>,
-    /// The address that its links were made with.
+    /// The address that the pod's links were created with.
     pub address: Option<std::net::Ipv4Addr>,
-    /// Its links to further networks, as they were made.
+    /// The pod's links to additional networks, as they were created.
     pub further: Vec<ExtraLink>,
-    /// Its checks in the current run.
+    /// The health checks of the current run.
     pub checks: Vec<Tracker>,
     /// Why the last step failed.
     pub message: Option<String>,
-    /// The last lines of a program that ended badly.
+    /// The last lines of output, if the program exited with an error.
     pub exit_lines: Vec<String>,
-    /// A worker looks after it.
+    /// Whether a worker task is running for the pod.
     pub has_worker: bool,
-    /// Wakes that worker.
+    /// Wakes the pod's worker.
     pub wake: Arc<Notify>,
-    /// Its worker is changing what the runtime has of it.
+    /// Whether the worker is currently changing the pod in the runtime.
     pub acting: bool,
-    /// Counts such changes, so that an observation from before one is not believed after it.
+    /// Counts the changes made in the runtime, so that an observation from before a change is discarded.
     pub epoch: u64,
-    /// Somebody reads its files: nothing is done to it meanwhile. Whether it is held still for that.
+    /// Set while a [`crate::hold::Hold`] keeps the worker from acting on the pod. The value is whether the hold has frozen the
+    /// pod.
     pub held: Option<bool>,
-    /// Heavy work about it has begun.
+    /// Whether the pod has had its turn under the concurrency limit, so that work on starting it has begun.
     pub work_started: bool,
-    /// Counts its runs under this agent.
+    /// The number of times the pod has been started or adopted by this agent.
     pub run: u64,
-    /// Processes of it that were killed for want of memory.
+    /// The number of the pod's processes that were OOM-killed.
     pub oom_kills: u64,
-    /// This main process has a mount of a share or pool that has since been replaced.
+    /// The pid of the pod's main process, if it still uses a mount of a share or pool that has since been replaced.
     pub stale_mount_pid: Option<u32>,
     saved: Option<PodRecord>,
-    /// The disk did not take its record.
+    /// Whether the last attempt to write the record failed.
     unwritten: bool,
-    /// Starts lost in a row.
+    /// The number of consecutive failed starts.
     pub failures: u32,
     began: Option<Instant>,
     passed: bool,
-    /// Why a probe has it started again.
+    /// The probe failure for which the pod is being restarted.
     restart_reason: Option<String>,
     restart: Backoff,
     restart_at: Option<Instant>,
@@ -96,18 +98,19 @@ pub struct Pod {
     exit: watch::Sender<Option<i32>>,
 }
 
-/// What the newest step began with. A failure says nothing about orders that arrived while the step ran.
+/// The inputs that the latest step started with. If the step fails, that failure does not apply to changes that arrived while it
+/// ran.
 #[derive(Default)]
 struct Attempt {
-    /// The count of restarts that had been asked for.
+    /// The number of restarts that had been requested when the step started.
     requested_restarts: Option<u32>,
-    /// The step's inputs have changed since it began.
+    /// Whether the step's inputs have changed since it started.
     is_outdated: bool,
 }
 
 struct Retry {
     step: Discriminant<Step>,
-    /// None: at once.
+    /// When to retry. `None` means immediately.
     at: Option<Instant>,
     backoff: Backoff,
 }
@@ -120,7 +123,7 @@ struct DrainWatch {
 }
 
 impl Pod {
-    /// A pod nothing is known of but its record.
+    /// Creates the state for a pod from its record, with nothing observed yet.
     pub fn new(record: PodRecord) -> Self {
         Self {
             record,
@@ -156,32 +159,33 @@ impl Pod {
         }
     }
 
-    /// Follows how its program ended: None while it has not, -1 when nobody knows. Outlives the pod.
+    /// Subscribes to the pod's exit code: `None` until the program exits, and -1 if the code is unknown. The receiver stays
+    /// usable after the pod is removed.
     pub fn subscribe_exit(&self) -> watch::Receiver<Option<i32>> {
         self.exit.subscribe()
     }
 
-    /// A pod whose record is on disk.
+    /// Creates the state for a pod whose record was loaded from the ledger.
     pub fn from_saved(record: PodRecord) -> Self {
         Self { saved: Some(record.clone()), ..Self::new(record) }
     }
 
-    /// Its record has to be written.
+    /// Returns whether the record has changed since it was last written.
     pub fn needs_save(&self) -> bool {
         self.saved.as_ref() != Some(&self.record)
     }
 
-    /// This record has been written; or not, and then it is owed.
+    /// Notes an attempt to write `record`. If `written` is false, the write is retried later.
     pub fn mark_saved(&mut self, record: PodRecord, written: bool) {
         (self.saved, self.unwritten) = (Some(record), !written);
     }
 
-    /// A step begins, when `asked` restarts have been asked for.
+    /// Notes that a step is starting, with the number of restarts requested so far.
     pub const fn start_attempt(&mut self, requested_restarts: Option<u32>) {
         self.attempt = Attempt { requested_restarts, is_outdated: false };
     }
 
-    /// Has a failed step tried again without a pause. This also holds for a step that is under way and fails later.
+    /// Makes a failed step retry without backoff. This also applies to a step that is in progress and fails later.
     pub fn retry_now(&mut self) {
         self.attempt.is_outdated = true;
         if let Some(retry) = &mut self.retry {
@@ -189,25 +193,25 @@ impl Pod {
         }
     }
 
-    /// A former agent has started it.
+    /// Updates the record of a running pod that a previous agent started.
     pub fn adopt(&mut self) {
         let record = &mut self.record;
         record.starts = if record.starting { record.starts.saturating_add(1) } else { record.starts.max(1) };
         (record.starting, record.halted, record.failed) = (false, false, None);
     }
 
-    /// Its checks passed when a former agent looked last.
+    /// Returns whether the previous agent last recorded the pod as healthy.
     pub fn was_healthy_before_adoption(&self) -> bool {
         self.run == 0 && self.saved.as_ref().is_some_and(|record| record.healthy)
     }
 
-    /// It is about to be started, and this is on its way to the disk.
+    /// Notes that the pod is about to be started. The caller writes `record` to the ledger.
     pub fn on_starting(&mut self, record: &PodRecord) {
         self.record = record.clone();
         self.saved = Some(record.clone());
     }
 
-    /// It has been started.
+    /// Notes that the pod has been started.
     pub fn on_started(&mut self, checks: Vec<Tracker>, status: PodStatus, now: Instant) {
         self.record.starting = false;
         self.record.starts = self.record.starts.saturating_add(1);
@@ -217,20 +221,20 @@ impl Pod {
         self.update_status(Some(status), now);
     }
 
-    /// A probe has it stopped, to be started again, and this is on its way to the disk.
+    /// Notes that the pod is being stopped for a restart, as after a failed probe. The caller writes `record` to the ledger.
     pub fn on_restarting(&mut self, record: &PodRecord) {
         self.on_starting(record);
         self.restart_reason = health::restart_reason(&self.checks);
     }
 
-    /// It is held still, or goes on.
+    /// Notes that the pod has been frozen or thawed.
     pub fn set_frozen(&mut self, frozen: bool) {
         if let Some(status) = &mut self.status {
             status.state = if frozen { PodState::Frozen } else { PodState::Running };
         }
     }
 
-    /// It cannot be started, whatever happens: only a restart that is asked for after the step began is another try.
+    /// Marks the pod as permanently failed. It is only tried again if a restart is requested after the failed step started.
     pub fn fail_permanently(&mut self, failure: Failure) {
         let (record, code) = (&mut self.record, failure.exit_code.unwrap_or(-1));
         (record.asked, record.halted, record.starting) = (self.attempt.requested_restarts, false, false);
@@ -239,12 +243,13 @@ impl Pod {
         self.exit.send_replace(Some(code));
     }
 
-    /// Its programs are there, moving or held still.
+    /// Returns whether the pod is running or frozen.
     pub fn is_up(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.state != PodState::Stopped)
     }
 
-    /// Whether its checks pass. While some of its containers wait for others, it is starting, unless it fails already.
+    /// Returns the pod's health. While some containers wait for others, the pod counts as starting unless it is already
+    /// unhealthy.
     pub fn health(&self) -> Health {
         let complete = self.status.as_ref().is_some_and(PodStatus::all_started);
         match health::pod_health(&self.checks) {
@@ -254,13 +259,14 @@ impl Pod {
         }
     }
 
-    /// Who waits for whom in it, as long as somebody does.
+    /// Returns each container that has not started yet, with the condition that it waits for.
     pub fn waiting_containers(&self) -> impl Iterator<Item = (&Name, &StartDependency)> {
         let turns = self.status.iter().flat_map(|status| &status.turns);
         turns.filter_map(|(name, turn)| if let StartState::After(after) = turn { Some((name, after)) } else { None })
     }
 
-    /// A container that is healthy, which others wait for. One without checks is so as soon as it has begun.
+    /// Returns a container that is healthy and that others are still waiting for. A container without checks is healthy as soon
+    /// as it has started.
     pub fn healthy_dependency(&self) -> Option<Name> {
         let status = self.status.as_ref()?;
         let awaited = self.waiting_containers().map(|(_, after)| after).filter(|after| after.is == Condition::Healthy);
@@ -268,7 +274,7 @@ impl Pod {
         begun.find(|name| health::is_healthy(&self.checks, name)).cloned()
     }
 
-    /// The checks of containers that began after the first count from then on.
+    /// Makes the checks of containers that started later count from their own start, and updates the recorded health.
     fn refresh_health(&mut self) {
         if let Some(status) = &self.status {
             health::update_start_offsets(&mut self.checks, status);
@@ -276,12 +282,12 @@ impl Pod {
         self.record.healthy = self.health() == Health::Healthy;
     }
 
-    /// Time since the current run began.
+    /// Returns the time since the current run started.
     pub fn age(&self, now: Instant) -> Duration {
         self.began.map_or(Duration::ZERO, |began| now.saturating_duration_since(began))
     }
 
-    /// A run began so long ago.
+    /// Starts tracking a run that started `age` ago.
     pub fn start_run(&mut self, checks: Vec<Tracker>, now: Instant, age: Duration) {
         self.run += 1;
         self.exit.send_replace(None);
@@ -293,12 +299,12 @@ impl Pod {
         self.drain = None;
     }
 
-    /// The run was ended by us: not a failure of its program.
+    /// Notes that the agent ended the run, so that the exit does not count as a failure.
     pub const fn mark_stopped_deliberately(&mut self) {
         self.began = None;
     }
 
-    /// Takes what the runtime says. When a run ended by itself, decides how long to wait before the next.
+    /// Applies a status from the runtime. If the program exited by itself, this also schedules the restart backoff.
     pub fn update_status(&mut self, status: Option<PodStatus>, now: Instant) {
         self.status = status;
         if self.is_up() {
@@ -315,7 +321,7 @@ impl Pod {
     }
 
     fn on_exit(&mut self, lasted: Duration, now: Instant) {
-        // What a probe has ended was in trouble, however long it ran.
+        // A run that a probe ended does not count as stable, however long it lasted.
         let steady = lasted >= STABLE_RUN_TIME && self.restart_reason.is_none();
         if steady {
             self.restart.reset();
@@ -325,7 +331,7 @@ impl Pod {
         self.message = self.restart_reason.take();
     }
 
-    /// A check's verdict changed.
+    /// Updates the pod after the result of one of its checks has changed.
     pub fn on_health_change(&mut self) {
         self.record.healthy = self.health() == Health::Healthy;
         if self.is_up() && health::all_passing(&self.checks) {
@@ -333,7 +339,7 @@ impl Pod {
         }
     }
 
-    /// A step failed: when to try it again.
+    /// Records a failed step and schedules its retry.
     pub fn on_step_failed(&mut self, step: &Step, why: String, now: Instant) {
         let kind = discriminant(step);
         let mut backoff = match self.retry.take() {
@@ -348,21 +354,21 @@ impl Pod {
         }
     }
 
-    /// A step worked.
+    /// Clears the retry state and the error message if they belong to this step.
     pub fn on_step_succeeded(&mut self, step: &Step) {
         if self.has_failed(step) {
             (self.retry, self.message) = (None, None);
         }
     }
 
-    /// Connections were counted; `None`: they could not be.
+    /// Records the connection count of a draining pod. `None` means that counting failed.
     pub fn record_connections(&mut self, connections: Option<u32>, now: Instant) {
         let before = self.drain.unwrap_or(DrainWatch { began: now, idle_since: None, last_count: now });
         let idle_since = (connections == Some(0)).then(|| before.idle_since.unwrap_or(now));
         self.drain = Some(DrainWatch { idle_since, last_count: now, ..before });
     }
 
-    /// Its record, which the disk did not take, is to be written again. False: there is none.
+    /// If the last write of the record failed, marks the record to be written again and returns true.
     pub fn requeue_failed_write(&mut self) -> bool {
         let owed = std::mem::take(&mut self.unwritten);
         if owed {
@@ -371,28 +377,28 @@ impl Pod {
         owed
     }
 
-    /// Left of the pause before its program is started again.
+    /// Returns the remaining backoff before the program is restarted.
     pub fn restart_delay(&self, now: Instant) -> Option<Duration> {
         self.restart_at.filter(|at| *at > now).map(|at| at - now)
     }
 
-    /// A step of it has failed and will be tried again.
+    /// Returns whether a step has failed and will be retried.
     pub const fn is_retrying(&self) -> bool {
         self.retry.is_some()
     }
 
-    /// This step has failed, and has not worked since.
+    /// Returns whether this step has failed and has not succeeded since.
     pub fn has_failed(&self, step: &Step) -> bool {
         self.retry.as_ref().is_some_and(|retry| retry.step == discriminant(step))
     }
 
-    /// How long this step, which has failed, is not to be tried yet.
+    /// Returns the remaining backoff before this step may be retried, if it has failed.
     pub fn retries_in(&self, step: &Step, now: Instant) -> Option<Duration> {
         let retry = self.retry.as_ref().filter(|retry| retry.step == discriminant(step));
         retry?.at.filter(|at| *at > now).map(|at| at - now)
     }
 
-    /// How far its namespace and link are.
+    /// Returns the state of the pod's network namespace and link.
     pub fn link(&self) -> LinkState {
         match (&self.netns, self.linked) {
             (Some(_), _) => LinkState::Ready,
@@ -401,7 +407,7 @@ impl Pod {
         }
     }
 
-    /// How its drain goes, once begun.
+    /// Returns the progress of the pod's drain, if one has started.
     pub fn drain_progress(&self, now: Instant) -> Option<DrainProgress> {
         let since = |at: Instant| now.saturating_duration_since(at);
         self.drain.map(|watch| DrainProgress {

@@ -1,10 +1,10 @@
-//! Which signal asks a container to stop. Pure.
+//! Chooses the signal that stops a container.
 
 use base::signals::number;
 use nix::sys::signal::Signal;
 
-/// The signal that asks a container to stop: the image's, else `SIGTERM`. To a whole system that means what its init understands: the
-/// runtime knows them.
+/// Parses an image's stop signal, which defaults to `SIGTERM`. For a system container, the runtime translates `SIGTERM` into the
+/// shutdown signal of its init system.
 pub fn stop_signal(text: &str) -> Result<i32, String> {
     match text.trim() {
         "" => Ok(Signal::SIGTERM as i32),

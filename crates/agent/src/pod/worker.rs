@@ -1,4 +1,4 @@
-//! Workers: each looks after one pod, a step at a time, until there is nothing to do.
+//! The pod workers. Each worker reconciles one pod, one step at a time, and exits when there is nothing left to do.
 
 use crate::{
     engine::{
@@ -23,7 +23,7 @@ use tokio::{
     time::Instant,
 };
 
-/// What a worker does next.
+/// The next thing that a pod's worker does.
 enum Next {
     End,
     Wait(Duration, Arc<Notify>),
@@ -34,7 +34,7 @@ enum Next {
     Impossible(Step, DriverError),
 }
 
-/// A bound on work of one sort.
+/// The semaphore that limits how many steps of one kind run concurrently.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pool {
     Pulls,
@@ -42,12 +42,12 @@ enum Pool {
     Stops,
 }
 
-/// Has one pod looked after.
+/// Spawns the worker task for a pod.
 pub fn spawn(ctx: Arc<AgentContext>, id: InstanceId) {
     ctx.scope.clone().critical_job("worker", reconcile_pod(ctx, id));
 }
 
-/// Looks after one pod until there is nothing to do.
+/// Reconciles one pod until there is nothing left to do.
 async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
     let mut permit: Option<(Pool, SemaphorePermit<'_>)> = None;
     loop {
@@ -126,7 +126,7 @@ fn decide(ctx: &Arc<AgentContext>, id: InstanceId, held: Option<Pool>) -> Next {
     }
 }
 
-/// Everything the step needs, taken under the lock.
+/// Builds the action for a step and marks the pod as in progress, while the state is locked.
 fn prepare(ctx: &Arc<AgentContext>, state: &mut State, id: InstanceId, step: Step) -> Next {
     let action = Action::from_step(ctx, state, id, &step);
     let is_barred = state.volume_block(id, base::env::timer()).is_some();
@@ -166,7 +166,8 @@ async fn save(ctx: &Arc<AgentContext>, id: InstanceId, record: PodRecord) {
     let failed = result.and_then(|done| done.map_err(|e| e.to_string())).err();
     let written = failed.is_none();
     ctx.set_problem("record", failed);
-    // Also after a failure: the worker does not wait for a disk. Who looks at the disk has it written later.
+    // Mark the record as handled even if the write failed, so that the worker never blocks on a full disk. The disk monitor
+    // retries the write later.
     if let Some(pod) = ctx.lock().pods.get_mut(&id) {
         pod.mark_saved(record, written);
     }
@@ -204,10 +205,13 @@ fn finish_step(ctx: &Arc<AgentContext>, id: InstanceId, step: &Step, result: Res
     }
 }
 
-/// What becomes of a step.
+/// The state changes that a worker makes before and after a step.
 impl State {
-    /// Forgets what the step is about to change in a running pod; false if it changes nothing there. The step may fail halfway. If the
-    /// change is then taken back, a record of the old state would say that nothing is to be done.
+    /// Marks the limits or projected files that `step` is about to change as unknown in the pod's record. Returns false if the
+    /// step changes neither.
+    ///
+    /// The step may fail halfway. If the change were then reverted, a record of the old values would wrongly show that nothing
+    /// needs to be done.
     fn invalidate_record(&mut self, id: InstanceId, step: &Step) -> bool {
         let has =
             self.desired(id).filter(|_| *step == Step::Deliver).map(|told| projected::versions(told.template, told.file_sources));
@@ -220,7 +224,8 @@ impl State {
         true
     }
 
-    /// The step worked. When a run began: its number, and how many checks begin.
+    /// Records the result of a successful step. If it started the pod, returns the run number and the number of health checks to
+    /// start.
     fn on_step_succeeded(&mut self, id: InstanceId, step: &Step, done: ActionResult, now: Instant) -> Option<(u64, usize)> {
         let mut checks = Vec::new();
         if let Some(told) = self.desired(id).filter(|_| *step == Step::Run) {
@@ -261,7 +266,8 @@ impl State {
         None
     }
 
-    /// The step failed: again later, or, when a start cannot work whatever happens, never.
+    /// Records a failed step and schedules a retry. If a start fails with an error that is not retryable, the pod fails
+    /// permanently instead.
     fn on_step_failed(&mut self, id: InstanceId, step: &Step, error: DriverError, now: Instant) {
         tracing::warn!(%id, ?step, %error, "step failed");
         let Some(pod) = self.pods.get_mut(&id) else { return };

@@ -1,4 +1,4 @@
-//! How much of the server is in use, and by whom.
+//! Measures the resource usage of the server and of its pods.
 
 pub mod samples;
 
@@ -13,10 +13,10 @@ use api::{
 use base::supervise::Scope;
 use std::{collections::BTreeSet, fs, path::Path, sync::Arc, time::Duration};
 
-/// Looked at this often; as often as an unchanged report is sent.
+/// How often the server's usage is measured. It equals the interval at which an unchanged report is resent.
 pub const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Processor time since boot, in ticks, over all processors.
+/// CPU time since boot, in ticks, summed over all processors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Ticks {
     busy: u64,
@@ -24,7 +24,7 @@ struct Ticks {
     processors: u64,
 }
 
-/// Looks for ever.
+/// Measures the server's usage and the pods' OOM kills periodically, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let mut before = Ticks::default();
     loop {
@@ -38,7 +38,7 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     }
 }
 
-/// Takes samples of what runs, for ever.
+/// Samples the resource usage of running pods periodically, until shutdown.
 pub async fn sample(ctx: Arc<AgentContext>) -> Result<(), String> {
     loop {
         let own = Arc::clone(&ctx);
@@ -58,7 +58,7 @@ fn read_pod_usage(ctx: &AgentContext) -> UsageReading {
     UsageReading { at: Timestamp(base::env::now_millis()), when: base::env::timer(), instances, used }
 }
 
-/// Notes which pods had processes killed for want of memory.
+/// Updates each running pod's count of processes killed by the OOM killer.
 async fn update_oom_kills(ctx: &Arc<AgentContext>) -> Result<(), String> {
     let up: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
     let inspect = Arc::clone(&ctx.drivers.inspect);
@@ -82,14 +82,15 @@ fn read_server_usage(state_dir: &Path, before: Ticks) -> (ServerUsage, Ticks) {
     (ServerUsage { memory: Bytes(memory), cpu_milli: cpu_millicores(before, now), disk_free: Bytes(disk), volumes }, now)
 }
 
-/// Thousandths of a core in use between two looks.
+/// Returns the average CPU usage between two readings, in thousandths of a core.
 fn cpu_millicores(before: Ticks, now: Ticks) -> u32 {
     let (busy, all) = (now.busy.saturating_sub(before.busy), now.all.saturating_sub(before.all));
     let milli = busy.saturating_mul(1000).saturating_mul(now.processors).checked_div(all).unwrap_or(0);
     u32::try_from(milli).unwrap_or(u32::MAX)
 }
 
-/// From /proc/stat (proc_stat(5)): user nice system idle iowait irq softirq steal; the first line sums all processors.
+/// Parses `/proc/stat` (proc_stat(5)). Its first line sums all processors, in the columns user, nice, system, idle, iowait, irq,
+/// softirq and steal.
 fn parse_ticks(stat: &str) -> Ticks {
     let mut out = Ticks::default();
     for line in stat.lines().take_while(|line| line.starts_with("cpu")) {
@@ -106,7 +107,7 @@ fn parse_ticks(stat: &str) -> Ticks {
     out
 }
 
-/// Bytes that are not available, from /proc/meminfo (proc_meminfo(5)).
+/// Returns the used memory in bytes: `MemTotal` minus `MemAvailable` in `/proc/meminfo` (proc_meminfo(5)).
 fn used_memory(meminfo: &str) -> u64 {
     let field = |name: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,4 +1,5 @@
-//! What instances used lately, for who looks back. In memory only: it is telemetry, which decides nothing and wakes nobody. Pure.
+//! The recent history of instances' CPU and memory usage. It is telemetry: it is kept in memory only and never triggers an
+//! action.
 
 use api::{
     primitives::{
@@ -14,24 +15,24 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A sample is taken this often.
+/// How often a sample is taken.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
-/// Older ones go, in seconds: people look back for two hours.
+/// How long samples are kept, in seconds (two hours).
 const MAX_AGE_SECS: u32 = 7_200;
-/// Samples of one instance: as many as are taken in that time.
+/// The maximum number of samples per instance, which covers [`MAX_AGE_SECS`].
 const MAX_PER_INSTANCE: usize = 480;
-/// Samples of all together, which are 8 MiB: where there are more instances, each is remembered for a shorter time.
+/// The maximum number of samples in total, which take 8 MiB. With many instances, each has a shorter history.
 const MAX_TOTAL: usize = 1 << 19;
 
-/// A look at what runs here.
+/// The usage of all instances at one moment.
 pub struct UsageReading {
-    /// For people.
+    /// The wall-clock time of the reading, for display.
     pub at: Timestamp,
-    /// The same, by a clock that nobody sets.
+    /// The monotonic time of the reading, for computing rates.
     pub when: Instant,
-    /// Every instance of this server; others are forgotten.
+    /// All instances on this server. The history of any other instance is dropped.
     pub instances: BTreeSet<InstanceId>,
-    /// What those use that run.
+    /// The usage of the running instances.
     pub used: BTreeMap<InstanceId, PodUsage>,
 }
 
@@ -42,7 +43,7 @@ pub struct Samples {
     all: BTreeMap<InstanceId, History>,
 }
 
-/// How it went with one.
+/// The usage history of one instance.
 struct History {
     last_reading: Instant,
     cpu_micros: u64,
@@ -59,12 +60,13 @@ struct PackedSample {
 }
 
 impl Samples {
-    /// Takes in what is used now.
+    /// Adds a reading to the history, and drops samples that are too old or too many.
     pub fn record(&mut self, reading: &UsageReading) {
         self.all.retain(|id, _| reading.instances.contains(id));
         let at = seconds(reading.at);
         for (id, used) in &reading.used {
-            // One that was not there at the last look has begun since. Of the first look there is no difference to the one before.
+            // An instance that is new since the last reading started with zero CPU time. At the first reading there is no earlier
+            // value to compare with.
             let last_reading = self.last_reading.unwrap_or(reading.when);
             let begun = if self.last_reading.is_some() { 0 } else { used.cpu_micros };
             let course =
@@ -76,7 +78,7 @@ impl Samples {
         self.all.values_mut().for_each(|course| course.trim(capacity, at.saturating_sub(MAX_AGE_SECS)));
     }
 
-    /// Of each instance, those from then on, the oldest first.
+    /// Returns each instance's samples from `since` onwards, oldest first.
     pub fn since(&self, since: Timestamp) -> BTreeMap<InstanceId, Vec<Sample>> {
         let from = seconds(since);
         let of = |course: &History| course.samples.iter().filter(|kept| kept.at >= from).map(|kept| kept.sample()).collect();
@@ -96,7 +98,7 @@ impl History {
         (self.last_reading, self.cpu_micros) = (when, used.cpu_micros);
     }
 
-    /// Makes place for the next one, so that no more memory is asked for.
+    /// Drops old samples, leaving space for the next one so that it needs no allocation.
     fn trim(&mut self, capacity: usize, oldest: u32) {
         let old = self.samples.iter().take_while(|kept| kept.at < oldest).count();
         let many = (self.samples.len() + 1).saturating_sub(capacity);
@@ -113,7 +115,7 @@ impl PackedSample {
     }
 }
 
-/// Samples that are kept of each of so many.
+/// Returns how many samples are kept per instance, given the number of instances.
 fn capacity_per_instance(instances: usize) -> usize {
     MAX_TOTAL.checked_div(instances).unwrap_or(MAX_PER_INSTANCE).clamp(1, MAX_PER_INSTANCE)
 }
@@ -128,7 +130,8 @@ mod tests {
 
     const START: u64 = 1_700_000_000;
 
-    /// So many seconds after the first look, instances use so much memory, and so many seconds of processor time since their start.
+    /// Records a reading `seconds` after the first one. Each entry of `used` is an instance id, its memory and its total CPU
+    /// seconds.
     fn record_reading(samples: &mut Samples, first: Instant, seconds: u64, used: &[[u64; 3]]) {
         let used: BTreeMap<_, _> = used
             .iter()
@@ -169,7 +172,7 @@ mod tests {
             kept.len()
         );
         assert_eq!(kept.back().map(|kept| kept.memory), Some(999));
-        // It has ended, and is there still: what is known of it grows old.
+        // Instance 2 has exited but is still on the server, so its samples age out gradually.
         let instances = BTreeSet::from([InstanceId(2)]);
         let later = Timestamp((START + 15_000 + 3_600) * 1000);
         samples.record(&UsageReading { at: later, when: first + Duration::from_secs(18_600), instances, used: BTreeMap::new() });

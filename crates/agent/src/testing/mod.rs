@@ -1,4 +1,4 @@
-//! Values the tests of this crate begin with.
+//! Fixture values for this crate's tests.
 
 pub mod test_bed;
 
@@ -11,7 +11,7 @@ use api::{
 };
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
-/// Of the image every test uses.
+/// The digest of the image that all tests use.
 pub const DIGEST: &str = "sha256:00000000000000000000000000000000000000000000000000000000000000aa";
 
 pub fn name(text: &str) -> Name {

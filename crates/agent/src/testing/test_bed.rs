@@ -1,4 +1,4 @@
-//! A server of fakes for tests, and agents that come and go on it.
+//! The test bed: a server with fake drivers, on which tests start and stop agents.
 
 use crate::{
     Drivers,
@@ -24,10 +24,10 @@ use std::{
     time::Duration,
 };
 
-/// The pod most tests are about.
+/// The id of the pod that most tests use.
 pub const POD_ID: InstanceId = InstanceId(1);
 
-/// A server: fakes that outlive its agents, and a directory.
+/// A fake server. Its drivers and state directory outlive the agents that run on it.
 pub struct TestBed {
     pub runtime: Arc<FakeRuntime>,
     pub network: Arc<FakeNetwork>,
@@ -40,7 +40,7 @@ pub struct TestBed {
     pub directory: tempfile::TempDir,
 }
 
-/// Other servers have what the second store has.
+/// A blob source that simulates other servers by reading from a second fake image store.
 struct PeerSource(Arc<FakeImages>);
 
 impl BlobSource for PeerSource {
@@ -50,7 +50,7 @@ impl BlobSource for PeerSource {
     }
 }
 
-/// An agent on it, until dropped.
+/// An agent that runs on the test bed until it is dropped.
 pub struct Agent {
     pub engine: Engine,
     pub scope: Scope,
@@ -63,7 +63,7 @@ impl Drop for Agent {
 }
 
 impl Drop for TestBed {
-    /// An agent that has just been told to end may still be writing something down.
+    /// Removes the directory with retries, because an agent that has just been stopped may still be writing to it.
     fn drop(&mut self) {
         let path = self.directory.path();
         for _ in 0..100 {
@@ -93,7 +93,7 @@ impl TestBed {
         bed
     }
 
-    /// What an agent acts with here.
+    /// Returns the fake drivers for an agent on this server.
     pub fn drivers(&self) -> Drivers {
         let names = Arc::clone(&self.names);
         Drivers {
@@ -112,7 +112,7 @@ impl TestBed {
         }
     }
 
-    /// The next agent.
+    /// Starts a new agent on this server.
     pub async fn agent(&self) -> Agent {
         let (callback, changed) = change_channel();
         self.runtime.set_changed(callback);
@@ -130,13 +130,13 @@ impl TestBed {
     }
 }
 
-/// Of the image every test uses.
+/// Returns the configuration of the image that all tests use.
 pub fn config() -> ImageConfig {
     ImageConfig { command: vec!["serve".to_owned()], ..ImageConfig::default() }
 }
 
 impl Agent {
-    /// Waits until the instance's report is as wanted; says what it is instead after a simulated minute.
+    /// Waits until the instance's report satisfies `wanted`. After a simulated minute, it panics and prints the full report.
     pub async fn wait_until(&self, id: InstanceId, what: &str, wanted: impl Fn(&InstanceReport) -> bool) -> InstanceReport {
         let mut wakes = self.engine.reports();
         let search = async {
@@ -175,7 +175,7 @@ impl Agent {
     }
 }
 
-/// An assignment with one container, `c1`, changed.
+/// Returns an assignment with one container, `c1`, after applying `change` to it.
 pub fn assignment_with(generation: u64, change: impl FnOnce(&mut Assignment)) -> Assignment {
     let mut assignment = testing::assignment(generation);
     assignment.pods.insert(POD_ID, testing::pod("c1", 5));

@@ -22,7 +22,8 @@ use driver::{
 };
 use std::path::Path;
 
-/// The mounts of a container's anonymous volumes. A lone container has none, because it keeps them in its writable layer.
+/// Returns the mounts of a container's anonymous volumes. A standalone container has none, because it keeps that data in its
+/// writable layer.
 pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<Mount> {
     let image = container.image.digest.as_ref().and_then(|digest| state.images.get(digest));
     let declared = image.map_or(&[][..], |image| image.config.volumes.as_slice());
@@ -30,9 +31,10 @@ pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> V
     slot.map(|slot| slot.mounts(container, declared)).unwrap_or_default()
 }
 
-/// Creates the volumes among `all` that are missing. `all` has outer paths first. Returns whether there was one.
+/// Creates the missing volumes among `all`, which must list outer paths first. Returns whether any was created.
 ///
-/// A new volume gets what the instance would see at its path without it: its own files, those of an outer volume, or the image's.
+/// A new volume is filled with what the instance would otherwise see at its path: the instance's own files, an outer volume's
+/// files, or the image's.
 pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRun, all: &[Mount]) -> Result<bool, DriverError> {
     let mut created = false;
     for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !ctx.volumes.join(&mount.source).exists()) {
@@ -61,7 +63,8 @@ fn copy_from_outer(ctx: &AgentContext, outer: &[Mount], path: &str, into: &Path)
         .map_err(|error| DriverError::retryable(error.message))
 }
 
-/// Saves what a stopped instance, such as `db/2`, has of its anonymous volumes in its writable layer, before that is removed.
+/// Copies the data that a stopped instance, such as `db/2`, still has in its writable layer into its anonymous volumes. Call it
+/// before the layer is removed.
 pub fn save(ctx: &AgentContext, instance: &str, run: &PodRun) -> Result<(), DriverError> {
     let Some(slot) = Slot::from_instance_name(instance) else { return Ok(()) };
     for container in &run.containers {

@@ -1,4 +1,4 @@
-//! What backups need of volumes. Everything here blocks.
+//! The volume operations that backups and restores use. All of them block.
 
 use super::{
     lifecycle,
@@ -19,7 +19,7 @@ fn disk(ctx: &AgentContext, name: &str, recorded: Option<Storage>) -> io::Result
     recorded.map_or_else(|| VolumeStore::find(ctx, name), |storage| VolumeStore::new(ctx, name, storage))
 }
 
-/// Mounts a volume if need be, and returns where its data is.
+/// Mounts a volume if necessary, and returns the path of its data.
 pub fn attach(ctx: &AgentContext, name: &str, recorded: Option<Storage>) -> Result<PathBuf> {
     if super::attach_shared(ctx, name)? {
         return Ok(ctx.volumes.join(name));
@@ -29,10 +29,11 @@ pub fn attach(ctx: &AgentContext, name: &str, recorded: Option<Storage>) -> Resu
         .map_err(volume_error(ctx, name))
 }
 
-/// Makes a directory the data of a local volume, in one step. The former data becomes a snapshot.
+/// Atomically replaces a local volume's data with the directory `from`. The previous data becomes a snapshot.
 pub fn install(ctx: &Arc<AgentContext>, name: &str, recorded: Option<Storage>, from: &Path) -> Result<()> {
     let fill = |tree: &Path| {
-        // A subvolume has a device number of its own, and must not be replaced by a directory.
+        // Rename only within one device. A btrfs subvolume has its own device number, and must not be replaced by a plain
+        // directory.
         if from.metadata()?.dev() == tree.metadata()?.dev() && fs::rename(from, tree).is_ok() {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Whether its volumes let a pod run. Pure.
+//! Decides, without side effects, whether the state of a pod's volumes allows it to run.
 
 use api::{
     Name, Span,
@@ -13,53 +13,54 @@ use api::{
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
-/// What this server knows about its volumes.
+/// This server's view of its volumes, leases and shared mounts, which decides whether pods may use them.
 #[derive(Default)]
 pub struct VolumeGate {
     pub volumes: BTreeMap<String, VolumeState>,
-    /// The leases that it holds, by [`lease_name`], and until when a pod may start under each.
+    /// The leases that this server holds, keyed by [`lease_name`], each with the deadline for starting a pod under it.
     pub tenures: BTreeMap<String, (HolderLease, Instant)>,
-    /// Volumes and trees that somebody works on.
+    /// The volumes and trees that an operation has claimed for exclusive use.
     pub claims: BTreeSet<String>,
-    /// The last look at each share and pool.
+    /// The latest status of each share and pool.
     pub sources: BTreeMap<Name, SourceReport>,
 }
 
 #[derive(Default)]
 pub struct VolumeState {
-    /// The assignment that the files on disk agree with.
+    /// The volume assignment that the files on disk currently match.
     pub applied: Option<AssignedVolume>,
-    /// Why they do not.
+    /// The error that prevents the latest assignment from being applied to the volume.
     pub failure: Option<String>,
     /// Why the last scheduled snapshot failed.
     pub warning: Option<String>,
-    /// Set during a snapshot or a restore.
+    /// The restriction on pods during a snapshot or a restore.
     pub block: Option<Block>,
     promise: Option<TakeoverTimer>,
 }
 
 impl VolumeState {
-    /// This server's promise not to take the volume over.
+    /// Returns this server's promise not to take the volume over from its holder, creating it if there is none.
     pub fn promise(&mut self, now: u64, lease: Span) -> &mut TakeoverTimer {
         self.promise.get_or_insert(TakeoverTimer::new(now, lease))
     }
 
-    /// The epoch in which this server has the data in place.
+    /// Returns the epoch for which this server is the holder and has the data in place.
     pub fn held_epoch(&self) -> Option<u64> {
         self.applied.as_ref().filter(|settled| settled.role == Role::Holder).map(|settled| settled.epoch)
     }
 }
 
-/// What a pod may not do.
+/// A restriction that a volume places on the pods that mount it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Block {
-    /// It may go on running.
+    /// The pod may not start, but may keep running.
     Start,
-    /// It is stopped, and started again later.
+    /// The pod may not run. It is stopped, and restarted later.
     Run,
 }
 
-/// Names a lease. A pod that was started under other leases than it needs now is restarted.
+/// Returns the name of a volume's lease, if it has one. A pod is restarted when the leases that it needs differ from those it was
+/// started under.
 pub fn lease_name(name: &str, volume: &AssignedVolume) -> Option<String> {
     volume.lease.map(|lease| format!("{name}@{}-{}", volume.epoch, lease.0))
 }
@@ -74,12 +75,12 @@ impl VolumeGate {
         self.volumes.entry(name.to_owned()).or_default()
     }
 
-    /// The strictest bar on a pod, and its reason.
+    /// Returns the strictest block that a pod's volumes place on it, and the reason.
     pub fn block(&self, assignment: &Assignment, template: &PodTemplate, now: Instant) -> Option<(Block, String)> {
         template.volumes().filter_map(|name| self.volume_block(name, assignment.volumes.get(name), now)).max()
     }
 
-    /// Whether a change of a share or pool has not been carried out yet.
+    /// Returns whether a change to a share or pool has not been applied yet.
     pub fn has_pending_changes(&self, assignment: &Assignment) -> bool {
         // A removal that has failed is reported without a version.
         self.sources
@@ -87,7 +88,7 @@ impl VolumeGate {
             .any(|(name, seen)| assignment.shared.get(name).map(|told| told.changed).unwrap_or_default() != seen.changed)
     }
 
-    /// Why the volumes of a share or pool cannot be touched now.
+    /// Returns why the volumes of a share or pool cannot be accessed now, or `None` if they can.
     pub fn unavailable_reason(&self, source: &Name) -> Option<String> {
         match self.sources.get(source).map(|seen| &seen.mount) {
             Some(MountState::Ready(_)) => None,

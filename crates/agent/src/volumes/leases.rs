@@ -1,5 +1,7 @@
-//! Renews the leases of the volumes that this server holds, and makes promises about those that it has a copy of. The rules are in
-//! [`api::volume::lease`]. Each deadline goes into a file, which the shims of the volume's pods read.
+//! Renews the write leases of the volumes that this server holds. For volumes of which it has a copy, it grants promises not to
+//! take over.
+//!
+//! The rules are in [`api::volume::lease`]. Each lease's deadline is written to a file that the shims of the volume's pods read.
 
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -22,12 +24,13 @@ use std::{
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::{client::Client, identity::Identity};
 
-/// In the run directory, which a reboot clears together with the boot clock.
+/// Returns the directory of the lease files. It is in the run directory, because the deadlines use the boot clock and a reboot
+/// resets both.
 pub fn directory(ctx: &AgentContext) -> PathBuf {
     ctx.projected_dir.with_file_name("leases")
 }
 
-/// Whom a server asks.
+/// The clients through which leases are renewed: the manager's, and the identity for calling the servers that have copies.
 #[derive(Clone)]
 pub struct LeaseClient {
     pub manager: Client,
@@ -35,7 +38,7 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    /// Renews for ever. Without leases it only waits.
+    /// Renews this server's leases until shutdown. It is idle while there are none.
     pub async fn run(self, ctx: Arc<AgentContext>) -> Result<(), String> {
         let mut wakes = ctx.storage.listen();
         loop {
@@ -44,7 +47,7 @@ impl LeaseClient {
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
-            // A busy manager gets more than a period. There is still time to ask the copies afterwards.
+            // Allow a busy manager one and a half periods, which still leaves time to ask the servers with copies.
             let renewed = self.renew(&ctx, held, period.duration() * 3 / 2).await;
             ctx.set_problem("leases", renewed.err().map(|error| format!("cannot write the lease of a volume: {error}")));
             let _ = timeout_at(began + period.duration(), wakes.changed()).await;
@@ -57,7 +60,7 @@ impl LeaseClient {
         mut held: BTreeMap<String, AssignedVolume>,
         time_limit: Duration,
     ) -> io::Result<()> {
-        // A holder that has lost the data lets its lease run out, so that a copy takes over.
+        // A holder that has lost the data lets its lease expire, so that a copy takes over.
         held.retain(|name, _| ctx.lock().gate.volume_mut(name).failure.is_none());
         let epochs: Epochs = held.iter().map(|(name, volume)| (name.clone(), volume.epoch)).collect();
         let sent = SentAt::now();
@@ -85,7 +88,8 @@ impl LeaseClient {
         request_renewal(&client, &format!("{}:promise", path::VOLUMES), epochs, time_limit).await
     }
 
-    /// Promises not to take these volumes over. A server that reaches the manager refuses: the holder is cut off, and should stop.
+    /// Promises not to take over the requested volumes for one lease, and returns those promised. If this server can reach the
+    /// manager it promises nothing, because the holder is then the one cut off and should stop.
     pub async fn promise(&self, ctx: &AgentContext, mut asked: Epochs) -> Epochs {
         let shortest = asked.keys().filter_map(|name| ctx.lock().volume(name)?.lease).min().unwrap_or_default();
         if request_renewal(&self.manager, path::AGENT_LEASES, &Epochs::new(), lease::renewal_interval(shortest).duration() / 2)
@@ -102,7 +106,7 @@ impl LeaseClient {
     }
 }
 
-/// Returns false if the volume has no lease.
+/// Extends this server's promise not to take over a volume by one lease. Returns false if the volume has no lease.
 pub(super) fn extend_promise(state: &mut State, name: &str) -> bool {
     let Some(lease) = state.volume(name).and_then(|told| told.lease) else { return false };
     let now = base::env::boot_millis();
@@ -119,7 +123,7 @@ fn leased_volumes(state: &State) -> BTreeMap<String, AssignedVolume> {
     all.filter(|(_, volume)| volume.role == Role::Holder && volume.lease.is_some()).collect()
 }
 
-/// When a renewal was asked for.
+/// The time at which a renewal request was sent, on the boot clock and on the timer clock.
 struct SentAt {
     boot: u64,
     timer: Instant,
@@ -135,14 +139,14 @@ fn extend_leases(ctx: &Arc<AgentContext>, volumes: &BTreeMap<String, AssignedVol
     let directory = directory(ctx);
     fs::create_dir_all(&directory)?;
     for (name, volume) in volumes {
-        // A copy that was added meanwhile has not been asked.
+        // Skip a volume whose copies or lease changed meanwhile, because a newly added copy has not promised anything.
         let is_same = ctx.lock().volume(name).is_some_and(|told| (&told.copies, told.lease) == (&volume.copies, volume.lease));
         let Some((key, lease)) = gate::lease_name(name, volume).zip(volume.lease).filter(|_| is_same) else { continue };
         let mut tenure = ctx.lock().gate.tenures.get(&key).map(|(tenure, _)| *tenure).unwrap_or_default();
         tenure.renew(sent.boot, lease);
         fs::write(directory.join(".new"), tenure.deadline.to_string())?;
         fs::rename(directory.join(".new"), directory.join(&key))?;
-        // A start needs some of the lease to be left.
+        // A pod may start only during the first half of the lease.
         ctx.lock().gate.tenures.insert(key, (tenure, sent.timer + Span(lease.0 / 2).duration()));
     }
     ctx.wake_all_workers();

@@ -1,4 +1,4 @@
-//! Creates, replaces, inspects and deletes the data of a volume. Everything here blocks.
+//! Creates, replaces, inspects and deletes a volume's data. All functions block.
 
 use super::{
     locks::{self, Quiesced, VolumeLock},
@@ -22,9 +22,9 @@ use std::{
     time::Duration,
 };
 
-/// Longest wait for an assignment that is on its way.
+/// How long deleting a volume waits for the assignment that removes it from this server.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A starting pod waits so long for a claim. Whoever has the claim may be waiting for that pod.
+/// How long a starting pod waits for a volume's lock. It is short because the lock's owner may itself be waiting for that pod.
 const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates a volume, empty or as a clone.
@@ -49,7 +49,8 @@ pub fn create(ctx: &Arc<AgentContext>, order: &Create) -> Result<()> {
     created.map_err(volume_error(ctx, name))
 }
 
-/// Fills a new tree and makes it the data of a claimed volume. A failure leaves nothing of a new volume.
+/// Fills a new directory with `fill` and makes it the data of a volume, whose lock the caller must hold. If this fails for a new
+/// volume, nothing of that volume is left.
 pub(super) fn build(ctx: &Arc<AgentContext>, disk: &VolumeStore, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let is_new = !disk.location.store_dir().try_exists()?;
     let built = fill_scratch(disk, fill).and_then(|work| replace(ctx, &[work]));
@@ -90,7 +91,7 @@ fn clone(ctx: &Arc<AgentContext>, origin: &Origin, disk: &VolumeStore, tree: &Pa
     copier.capture()
 }
 
-/// Makes trees the data of their volumes, while the pods are stopped. The former data becomes a snapshot.
+/// Stops the volumes' pods and replaces each volume's data with its scratch tree. The previous data becomes a snapshot.
 pub(super) fn replace(ctx: &Arc<AgentContext>, works: &[Scratch<'_>]) -> io::Result<()> {
     let _quiet = Quiesced::stop(ctx, works.iter().map(|work| work.disk.location.name.clone()).collect())?;
     for work @ Scratch { disk, data } in works {
@@ -115,7 +116,7 @@ fn exchange(work: &Scratch<'_>) -> io::Result<()> {
     store::flush_parent(&work.disk.location.live())
 }
 
-/// Before a pod mounts a volume that exists. The first one fills it from its image if it is empty.
+/// Prepares an existing volume for a pod to mount. On the first mount, an empty volume is filled with `fill`.
 pub(super) fn prepare_mount(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let disk = VolumeStore::open(ctx, name)?;
     disk.link()?;
@@ -145,7 +146,7 @@ pub fn grow(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> R
     grown.map_err(volume_error(ctx, name))
 }
 
-/// Deletes all that this server has of a volume. Only a shared volume needs its storage to be named.
+/// Deletes everything that this server stores for a volume. The request's `storage` matters only for a shared volume.
 pub fn destroy(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> Result<()> {
     let destroyed = (|| {
         locks::wait_until(ctx, ASSIGNMENT_TIMEOUT, &format!("volume {name} is still in use on {}", ctx.server), |state| {
@@ -165,7 +166,7 @@ pub fn destroy(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -
     destroyed.map_err(volume_error(ctx, name))
 }
 
-/// What this server has of a volume.
+/// Returns this server's state of a volume: its path, free space, snapshots, copy and any error.
 pub fn inspect(ctx: &AgentContext, name: &str) -> Result<VolumeInspection> {
     let disk = VolumeStore::find(ctx, name).map_err(volume_error(ctx, name))?;
     let (now, mut state) = (base::env::boot_millis(), ctx.lock());

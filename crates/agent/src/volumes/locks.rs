@@ -1,4 +1,5 @@
-//! Keeps others away from a volume: other work on it, and the pods that write to it. Everything here blocks.
+//! Exclusive access to a volume: a lock against other operations, and a guard that freezes or stops the pods that write to it.
+//! All functions block.
 
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -8,12 +9,12 @@ use crate::{
 use api::{Error, InstanceId, Kind};
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
-/// Longest wait for other work on a volume, and for a pod beyond its grace period.
+/// How long to wait for another operation on a volume, or for a pod to stop after its grace period.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time between two looks.
+/// How often a wait rechecks its condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Waits until something is so. `otherwise` is the sentence of the error.
+/// Blocks until `condition` holds. After `timeout`, it fails with a conflict error that has `message`.
 pub fn wait_until(
     ctx: &AgentContext,
     timeout: Duration,
@@ -30,7 +31,7 @@ pub fn wait_until(
     Ok(())
 }
 
-/// The right to change a volume, or one of its trees. A tree is claimed before its volume.
+/// An exclusive lock on a volume or on one of its trees. To avoid deadlock, lock a tree before its volume.
 pub struct VolumeLock<'a>(&'a AgentContext, String);
 
 impl<'a> VolumeLock<'a> {
@@ -55,7 +56,7 @@ impl Drop for VolumeLock<'_> {
     }
 }
 
-/// The pods that mount a volume, including those that are being removed.
+/// Returns the pods that mount a volume, including those that are being removed.
 pub fn pods_using(state: &State, name: &str) -> Vec<InstanceId> {
     let is_told = |id| state.desired(id).is_some_and(|told| told.template.volumes().any(|own| own == name));
     state.pods.iter().filter(|(id, pod)| is_told(**id) || pod.record.volumes.contains(name)).map(|(id, _)| *id).collect()
@@ -66,7 +67,7 @@ pub fn is_idle(state: &State, name: &str) -> bool {
     pods_using(state, name).iter().filter_map(|id| state.pods.get(id)).all(|pod| !pod.is_up() && !pod.acting)
 }
 
-/// Waits until the pods of a volume have stopped. The caller knows that they were told to.
+/// Waits until all pods that mount a volume have stopped. The caller must already have caused them to stop.
 pub fn wait_until_stopped(ctx: &AgentContext, name: &str) -> io::Result<()> {
     let grace = ctx.lock().pods.values().map(|pod| pod.record.grace).max().unwrap_or_default();
     wait_until(ctx, grace.duration() + WAIT_TIMEOUT, &format!("the containers of volume {name} do not stop"), |state| {
@@ -74,7 +75,7 @@ pub fn wait_until_stopped(ctx: &AgentContext, name: &str) -> io::Result<()> {
     })
 }
 
-/// Nothing writes to some claimed volumes until this is dropped.
+/// A guard that keeps pods from writing to a set of locked volumes until it is dropped.
 pub struct Quiesced<'a> {
     ctx: &'a Arc<AgentContext>,
     names: BTreeSet<String>,
@@ -87,7 +88,7 @@ impl<'a> Quiesced<'a> {
         Self { ctx, names, holds: Vec::new() }
     }
 
-    /// Freezes their pods.
+    /// Freezes the pods that mount these volumes, and blocks new starts.
     pub fn freeze(ctx: &'a Arc<AgentContext>, names: BTreeSet<String>) -> io::Result<Self> {
         let mut quiet = Self::new(ctx, names, Block::Start);
         let pods: BTreeSet<InstanceId> = quiet.names.iter().flat_map(|name| pods_using(&ctx.lock(), name)).collect();
@@ -101,7 +102,7 @@ impl<'a> Quiesced<'a> {
         Ok(quiet)
     }
 
-    /// Stops their pods. They start again afterwards.
+    /// Stops the pods that mount these volumes. They restart when the guard is dropped.
     pub fn stop(ctx: &'a Arc<AgentContext>, names: BTreeSet<String>) -> io::Result<Self> {
         let quiet = Self::new(ctx, names, Block::Run);
         ctx.wake_all_workers();

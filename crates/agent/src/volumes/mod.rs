@@ -1,5 +1,5 @@
-//! Named volumes: made when they are first mounted, as users of docker know it. A new volume begins with what the image has at that
-//! place, owners and permissions included, so that a program which is not root can write to its own.
+//! Named volumes. As in Docker, a volume is created when it is first mounted. A new volume is filled with the image's files at
+//! the mount path, including owners and permissions, so that a non-root process can write to it.
 
 pub mod anonymous;
 pub mod backup;
@@ -44,10 +44,10 @@ use std::{
 };
 use store::VolumeStore;
 
-/// What is not complete yet begins so. No volume's own name begins with a dot.
+/// The name prefix of a volume directory that is still being filled. Valid volume names never start with a dot.
 const INCOMPLETE_PREFIX: &str = ".new-";
 
-/// The volumes that are there.
+/// Lists the names of the volumes in a directory.
 pub fn names(volumes: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(volumes).into_iter().flatten().filter_map(Result::ok);
     entries
@@ -56,7 +56,7 @@ pub fn names(volumes: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// Reports the volumes that are there now.
+/// Rescans the volumes directory and updates the list of volumes in the agent's report.
 pub fn report(ctx: &AgentContext) {
     let names = names(&ctx.volumes);
     ctx.lock().usage.volumes = names;
@@ -64,7 +64,7 @@ pub fn report(ctx: &AgentContext) {
     ctx.storage.wake();
 }
 
-/// Makes sure that this server still knows its assignment after a power cut.
+/// Flushes the assignment to disk, so that it survives a power cut.
 fn flush_assignment(ctx: &AgentContext) -> io::Result<()> {
     if ctx.lock().unwritten {
         return Err(io::Error::other("the server cannot write its assignment to its disk"));
@@ -72,12 +72,13 @@ fn flush_assignment(ctx: &AgentContext) -> io::Result<()> {
     ctx.ledger.flush().map_err(io::Error::other)
 }
 
-/// The directory of a volume's snapshots.
+/// Returns the directory that holds a volume's snapshots.
 pub fn snapshots_dir(ctx: &AgentContext, name: &str) -> PathBuf {
     store::default_location(ctx, name).trees().join(store::SNAPSHOTS)
 }
 
-/// Takes over such a directory that has arrived with a container.
+/// Moves a directory of snapshots that was received with a container into the volume's store. Does nothing if `arrived` does not
+/// exist.
 pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::Result<()> {
     if !arrived.exists() {
         return Ok(());
@@ -89,7 +90,8 @@ pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::R
     adopted.map_err(store::volume_error(ctx, name))
 }
 
-/// Gets the volumes of a pod ready. One that has a record is never created here.
+/// Prepares a pod's volumes for mounting, and creates the missing ones. A volume that has a record in the cluster is never
+/// created here.
 pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
     let templates = ctx.lock().desired(run.id).map(|told| told.template.containers.clone()).unwrap_or_default();
     for (container, template) in run.containers.iter().zip(&templates) {
@@ -111,26 +113,28 @@ pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> 
     Ok(())
 }
 
-/// The mounts that a container has besides those in its template: its anonymous volumes, and copies of others'.
+/// Returns the mounts that a container has in addition to its template's: its anonymous volumes, and copies of other containers'
+/// volumes.
 pub fn implied_mounts(ctx: &AgentContext, state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
     let own = anonymous::mounts(state, id, container).into_iter().map(|mount| run_spec::mount_run(&mount, &ctx.volumes));
     own.chain(volumes_from::mounts(ctx, id, container)).collect()
 }
 
-/// The names of all volumes that a pod mounts.
+/// Returns the names of all volumes that a pod mounts, including anonymous ones.
 pub fn mounted_by(state: &State, id: InstanceId, template: &PodTemplate) -> BTreeSet<String> {
     let own = template.containers.iter().flat_map(|container| anonymous::mounts(state, id, container));
     own.map(|mount| mount.source).chain(template.volumes().map(str::to_owned)).collect()
 }
 
-/// Removes a stopped pod, such as `db/2`. An error leaves the pod in place, so its data is never removed before it is saved.
+/// Removes a stopped pod, such as `db/2`, after saving its anonymous volumes. An error leaves the pod in place, so unsaved data
+/// is never deleted.
 pub fn remove_pod(ctx: &AgentContext, runtime: &dyn Runtime, id: InstanceId, name: &str) -> Result<(), DriverError> {
     runtime.last_run(id).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
     volumes_from::remove(ctx, id)?;
     runtime.remove(id)
 }
 
-/// Makes the data of a shared volume appear at its path, unless its share or pool is down. Returns whether the volume is shared.
+/// Attaches a shared volume at its path. Fails if its share or pool is down. Returns whether the volume is shared.
 pub fn attach_shared(ctx: &AgentContext, name: &str) -> api::Result<bool> {
     let state = ctx.lock();
     let found =
@@ -161,14 +165,15 @@ fn prepare_volume(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> Re
     }
 }
 
-/// Directories of the server that a pod mounts, each with its container, and that are made when they are missing.
+/// Returns the bind mounts whose host directory is created if it is missing, each with its container's name.
 pub fn creatable_bind_mounts(template: &PodTemplate) -> Vec<(Name, Mount)> {
     let mounts = template.containers.iter().flat_map(|container| container.mounts.iter().map(|mount| (&container.name, mount)));
     let asked = mounts.filter(|(_, mount)| mount.create && mount.source.starts_with('/'));
     asked.map(|(container, mount)| (container.clone(), mount.clone())).collect()
 }
 
-/// Makes those that are missing. Where the container has a file, the server had one as well: a directory would only be in its way.
+/// Creates the missing host directories of these bind mounts. A mount whose target is a file in the container is skipped, because
+/// its source must be a file too.
 pub fn create_bind_sources(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn Inspect) -> Result<(), DriverError> {
     for (container, mount) in all.iter().filter(|(_, mount)| !Path::new(&mount.source).exists()) {
         let own = inspect.writable_layer(run.id, Some(container)).ok().flatten().map(|upper| upper.path);
@@ -182,7 +187,7 @@ pub fn create_bind_sources(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn In
     Ok(())
 }
 
-/// Whether the uppermost of these layers that has something at a place has a file there.
+/// Whether `path` is a regular file in the topmost layer that contains it.
 fn is_file<'a>(mut layers: impl Iterator<Item = &'a PathBuf>, path: &str) -> bool {
     let look = |layer: &PathBuf| {
         base::rooted_dir::Root::open(layer).ok()?.open_in(&base::rooted_dir::relative(path), OFlag::O_PATH).ok()
@@ -190,7 +195,7 @@ fn is_file<'a>(mut layers: impl Iterator<Item = &'a PathBuf>, path: &str) -> boo
     layers.find_map(look).is_some_and(|there| File::from(there).metadata().is_ok_and(|there| there.is_file()))
 }
 
-/// Removes what was cut off in the middle.
+/// Removes volume directories whose creation was interrupted.
 pub fn remove_incomplete(volumes: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(volumes) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -205,8 +210,8 @@ pub fn remove_incomplete(volumes: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A volume gets its name when it is complete, and on the disk for good: what is missing in it is never put there later. Of two who
-/// make it at once, one does.
+/// Creates a volume atomically. It is filled under a hidden name, synced to disk and then renamed, because a volume is never
+/// filled again later. If two callers create it concurrently, the first rename wins.
 fn create_volume(volume: &Path, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> Result<(), DriverError> {
     let new = incomplete_path(volume);
     let made = (|| {
@@ -268,7 +273,7 @@ mod tests {
         .unwrap_err();
         assert!(names(&volumes).is_empty(), "nothing half done");
         create_volume(&volume, |new| {
-            // Somebody else is quicker.
+            // A concurrent caller creates the volume first.
             create_volume(&volume, fill("first")).unwrap();
             fill("second")(new)
         })

@@ -1,7 +1,7 @@
-//! Makes the files of each volume agree with this server's role in it.
+//! Reconciles each volume's files with this server's assigned role for the volume.
 //!
-//! *Invariant:* data that pods have written is never deleted here. It becomes a snapshot. A volume that the assignment does not name
-//! is left as it is.
+//! *Invariant:* this module never deletes data that pods have written, but turns it into a snapshot. A volume that is not in the
+//! assignment is left unchanged.
 
 use super::{
     locks::{self, VolumeLock},
@@ -21,14 +21,14 @@ use driver::volume::STORE_DIR;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use std::{collections::BTreeSet, fs, io, sync::Arc, time::Duration};
 
-/// Pause after a role could not be taken.
+/// The delay before retrying after a volume's role could not be applied.
 const ROLE_RETRY_DELAY: Span = Span::seconds(2);
-/// Pause after a scheduled snapshot has failed. Each try may copy the whole volume.
+/// The delay before retrying a failed scheduled snapshot. It is long because each attempt may copy the whole volume.
 const SNAPSHOT_RETRY_DELAY: Span = Span::seconds(300);
-/// The longest pause. Snapshots expire by the wall clock, which may be set.
+/// The maximum time between two reconciliations of a volume. Snapshots expire by the wall clock, which may be adjusted meanwhile.
 const MAX_INTERVAL: Span = Span::seconds(3_600);
 
-/// Looks after each volume by itself, so that a slow one holds up no other.
+/// Runs one reconcile task for each volume, so that a slow volume does not delay the others.
 pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     let (mut wakes, mut running, mut tasks) = (ctx.storage.listen(), BTreeSet::new(), FuturesUnordered::new());
     loop {
@@ -47,7 +47,7 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
     }
 }
 
-/// Returns the volume's name when nothing is left of it.
+/// Reconciles one volume in a loop. Returns its name once it is neither assigned nor stored on this server.
 async fn run_volume(ctx: Arc<AgentContext>, name: String) -> Result<String, String> {
     let mut wakes = ctx.storage.listen();
     loop {
@@ -83,7 +83,7 @@ fn reconcile_volume(ctx: &Arc<AgentContext>, name: &str) -> Option<Span> {
     Some(rotated.map_or(SNAPSHOT_RETRY_DELAY, |pause| pause.unwrap_or(MAX_INTERVAL)))
 }
 
-/// Returns how long to wait if the role cannot be taken yet.
+/// Applies this server's assigned role to the volume's files. Returns how long to wait if the role cannot be applied yet.
 fn apply_role(ctx: &Arc<AgentContext>, name: &str, told: &AssignedVolume) -> io::Result<Option<Span>> {
     let (now, mut state) = (base::env::boot_millis(), ctx.lock());
     let known = state.gate.volume_mut(name);
@@ -104,13 +104,14 @@ fn apply_role(ctx: &Arc<AgentContext>, name: &str, told: &AssignedVolume) -> io:
     Ok(None)
 }
 
-/// Makes the complete copy the data. Without a copy, the data must be in place.
+/// Makes this server the volume's holder: its last complete copy becomes the live data. If there is no copy, the data must
+/// already be in place.
 fn promote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io::Result<()> {
     let name = &disk.location.name;
     let _claims = (VolumeLock::tree(ctx, name, INCOMING)?, VolumeLock::volume(ctx, name)?);
     disk.driver.attach(&disk.location)?;
     if let Some(copy) = disk.complete_copy()? {
-        // After a power cut, an older assignment would let this server make promises to the former holder.
+        // Flush the assignment first, or after a power cut an older one would let this server renew the previous holder's lease.
         super::flush_assignment(ctx)?;
         if disk.location.live().try_exists()? {
             disk.move_to_snapshot(&disk.new_snapshot_info("lost", None))?;
@@ -129,7 +130,8 @@ fn promote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io:
     Ok(())
 }
 
-/// The manager has made sure that a snapshot of the same name is the same snapshot.
+/// Moves a snapshot that was received in a move to the volume's own snapshots. An existing one of the same name is kept, because
+/// the manager has verified that they are identical.
 fn adopt_snapshot(disk: &VolumeStore, snapshot: &api::volume::VolumeSnapshot) -> io::Result<()> {
     let [from, to] = [ARRIVED, SNAPSHOTS].map(|folder| disk.tree(folder).join(&snapshot.name));
     fs::create_dir_all(disk.tree(SNAPSHOTS))?;
@@ -156,7 +158,7 @@ fn demote(ctx: &AgentContext, disk: &VolumeStore, told: &AssignedVolume) -> io::
     Ok(())
 }
 
-/// Removes the trees that the role does not need, and what a crash has left.
+/// Removes the copies of a volume that its role no longer needs, and scratch files left by a crash.
 fn remove_unneeded_trees(ctx: &AgentContext, name: &str, told: Option<&AssignedVolume>) -> io::Result<()> {
     let disk = VolumeStore::open(ctx, name)?;
     if let Ok(_claim) = VolumeLock::with_timeout(ctx, name, "", Duration::ZERO) {

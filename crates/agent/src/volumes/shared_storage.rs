@@ -1,4 +1,5 @@
-//! Keeps the shares and pools of this server as assigned, each by a task of its own, so that one that hangs holds up no other.
+//! Reconciles this server's shares and pools with its assignment. Each has its own task, so that one that hangs does not block
+//! the others.
 
 use crate::{
     engine::{context::AgentContext, state::State},
@@ -15,19 +16,19 @@ use driver::shared_storage::SharedStorage;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// Time between two looks at a source that is well.
+/// How often a healthy share or pool is reconciled.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
-/// First and longest pause while it is not.
+/// The initial and maximum delay between attempts while a share or pool is unhealthy.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(150), Duration::from_secs(1));
 
-/// Sleeps while the cluster has no share and no pool.
+/// Runs one reconcile task for each share or pool that is assigned or already present. It is idle while there are none.
 pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Result<(), String> {
     let (mut wakes, mut running, mut tasks, own) =
         (ctx.shared.listen(), BTreeSet::new(), FuturesUnordered::new(), Arc::clone(&driver));
     let mut names = Scope::blocking(move || own.present()).await?;
     loop {
         let assignment = ctx.lock().assignment.clone();
-        // Before the first assignment nothing is known to be unwanted.
+        // Remove nothing before the first assignment, because it is not yet known which sources are wanted.
         if let Some(assignment) = assignment {
             names.extend(assignment.shared.keys().cloned());
             for name in std::mem::take(&mut names) {
@@ -43,7 +44,7 @@ pub async fn run(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>) -> Resu
     }
 }
 
-/// Returns the source's name when nothing is left of it.
+/// Reconciles one share or pool in a loop. Returns its name once it has been removed completely.
 async fn run_source(ctx: Arc<AgentContext>, driver: Arc<dyn SharedStorage>, name: Name) -> Result<Name, String> {
     let (mut wakes, mut backoff) = (ctx.shared.listen(), Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1));
     loop {
@@ -76,7 +77,7 @@ fn reconcile_source(ctx: &Arc<AgentContext>, driver: &dyn SharedStorage, name: &
     report
 }
 
-/// The pods that run with a volume of this source and are to go on, each with its process.
+/// Returns the running pods that mount a volume of this share or pool and are meant to keep running, each with its pid.
 fn pods_using(state: &State, name: &Name) -> Vec<(InstanceId, u32)> {
     let is_inside = |volume: &str| state.volume(volume).is_some_and(|volume| volume.storage.source.as_ref() == Some(name));
     let uses = |id| {

@@ -1,4 +1,5 @@
-//! Snapshots of volumes: taken while their pods are frozen, restored while they are stopped. Everything here blocks.
+//! Takes, restores and expires volume snapshots. Pods are frozen while a snapshot is taken, and stopped while one is restored.
+//! All functions block.
 
 use super::{
     lifecycle,
@@ -12,7 +13,7 @@ use api::{
 };
 use std::{io, sync::Arc};
 
-/// Claims and opens the volumes of an order for some work.
+/// Locks and opens the volumes that `order` names, then runs `work` on them.
 fn with_volumes<T>(ctx: &AgentContext, order: &Snapshots, work: impl FnOnce(&[VolumeStore]) -> io::Result<T>) -> Result<T> {
     let done = (|| {
         store::validate_name(&order.name)?;
@@ -23,12 +24,12 @@ fn with_volumes<T>(ctx: &AgentContext, order: &Snapshots, work: impl FnOnce(&[Vo
     done.map_err(volume_error(ctx, &Vec::from_iter(order.volumes.clone()).join(", ")))
 }
 
-/// Takes a snapshot of several volumes at one moment.
+/// Takes a snapshot of several volumes at the same point in time.
 pub fn create(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     create_with(ctx, order, || Ok(()))
 }
 
-/// The same, and does something else while the pods are frozen.
+/// Like [`create`], but also runs `meanwhile` while the pods are frozen.
 pub fn create_with<T>(ctx: &Arc<AgentContext>, order: &Snapshots, meanwhile: impl FnOnce() -> io::Result<T>) -> Result<T> {
     with_volumes(ctx, order, |disks| {
         if let Some(disk) = disks.iter().find(|disk| disk.snapshot(&order.name).is_ok()) {
@@ -70,7 +71,7 @@ fn capture<T>(
     Ok(result)
 }
 
-/// Puts volumes back as they were. All are copied before any is replaced, so a full disk changes nothing.
+/// Restores volumes from a snapshot. All are copied before any is replaced, so a full disk leaves them unchanged.
 pub fn restore(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     with_volumes(ctx, order, |disks| {
         let mut works = Vec::new();
@@ -83,7 +84,7 @@ pub fn restore(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     })
 }
 
-/// Deletes a snapshot in the volumes that have it.
+/// Deletes a snapshot from each of the volumes that has it.
 pub fn delete(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     with_volumes(ctx, order, |disks| {
         disks
@@ -93,7 +94,8 @@ pub fn delete(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
     })
 }
 
-/// Deletes what has expired, which makes room, and then takes the snapshot that is due. Returns the time until there is more to do.
+/// Performs a volume's next snapshot task if it is due. Expired snapshots are deleted first, which frees space for the scheduled
+/// one. Returns the time until the next task.
 pub(super) fn rotate(ctx: &Arc<AgentContext>, name: &str, schedule: Option<Schedule>) -> io::Result<Option<Span>> {
     let disk = VolumeStore::open(ctx, name)?;
     let next = |disk: &VolumeStore| next_task(&disk.list(SNAPSHOTS), schedule, store::now());
@@ -117,9 +119,10 @@ enum SnapshotTask {
     Take(Span),
 }
 
-/// The next chore, and the time until it. A schedule's newest snapshot stays until there is a newer one.
+/// Returns the next snapshot task and the time until it is due. A schedule's newest snapshot does not expire until there is a
+/// newer one.
 fn next_task(all: &[VolumeSnapshot], schedule: Option<Schedule>, now: Timestamp) -> Option<(Span, SnapshotTask)> {
-    // One from the future was taken before the clock was set back, and must not hold up the schedule.
+    // Ignore snapshots dated in the future. They were taken before the clock was set back, and must not delay the schedule.
     let newest = schedule.and(all.iter().rfind(|one| one.scheduled && one.taken <= now));
     let take =
         schedule.map(|plan| (newest.map_or(now, |one| one.taken.after(plan.every)).since(now), SnapshotTask::Take(plan.expire)));

@@ -1,7 +1,8 @@
-//! Volumes that arrive from another server. They are hidden until they are complete.
+//! Stages volumes that are received from another server, and hides them until they are complete.
 //!
-//! `.arriving-<id>/<volume>/data` is renamed to the volume. A marker is written beside it first. A marker without `data` therefore
-//! proves that the volume came from this transfer, and an undo never removes another volume of that name.
+//! Publishing writes a marker file beside `.arriving-<id>/<volume>/data`, then renames that directory to the volume's path. A
+//! marker without `data` therefore proves that the volume came from this transfer, so an undo never removes another volume of the
+//! same name.
 
 use api::{Error, InstanceId, Result};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -13,9 +14,9 @@ use std::{
     time::Duration,
 };
 
-/// Longest wait for an earlier session to notice that its connection is dead.
+/// How long to wait for the staging lock. An earlier session holds it until it detects that its connection is dead.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two tries to get the lock.
+/// The delay between attempts to take the staging lock.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The locked staging directory of one transfer.
@@ -26,7 +27,8 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// Creates or finds it among the volumes, so that it is on their file system.
+    /// Creates or opens a transfer's staging directory and locks it. It is inside `volumes`, so that it is on the same file
+    /// system.
     pub async fn lock(volumes: &Path, id: InstanceId) -> Result<Self> {
         let path = volumes.join(format!(".arriving-{id}"));
         let failed = |error: io::Error| Error::failed(format!("cannot use {}: {error}", path.display()));
@@ -43,12 +45,12 @@ impl Staging {
         }
     }
 
-    /// Where a volume is received.
+    /// Returns the directory into which a volume's data is received.
     pub fn data(&self, volume: &str) -> PathBuf {
         self.path.join(volume).join("data")
     }
 
-    /// Where its snapshots are received.
+    /// Returns the directory into which a volume's snapshots are received.
     pub fn snapshots(&self, volume: &str) -> PathBuf {
         self.path.join(volume).join("snapshots")
     }
@@ -57,7 +59,8 @@ impl Staging {
         self.path.join(volume).join("complete")
     }
 
-    /// Gives a complete volume its name. The volumes of a container that never ran do not exist yet.
+    /// Renames a completely received volume to its final path. Does nothing if no data was received, as for a container that
+    /// never ran.
     pub fn publish(&self, volume: &str) -> io::Result<()> {
         if !self.data(volume).try_exists()? {
             return Ok(());
@@ -79,7 +82,7 @@ impl Staging {
         fs::remove_file(self.marker(volume))
     }
 
-    /// Removes the directory, and all volumes that are not published.
+    /// Removes the staging directory, including all volumes that are not published.
     pub fn remove(self) -> io::Result<()> {
         fs::remove_dir_all(&self.path)
     }

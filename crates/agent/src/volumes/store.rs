@@ -1,13 +1,14 @@
-//! The files of one volume on this server.
+//! The on-disk layout of one volume on this server. A note is a small JSON file with metadata, and a tree is a directory with one
+//! state of the volume's data.
 //!
 //! ```text
 //! volumes/<name>                    the data, or a link to it
-//! volumes/.store/<name>/            the notes below, and the driver's own files
-//!   trees/snapshots/<snapshot>/     data and info
-//!   trees/work/                     a snapshot that is not complete yet, or is being deleted
-//!   trees/outgoing-<server>         the consistent state that is being sent there
-//!   trees/incoming, trees/copy      what arrives, and the last complete state of it
-//!   trees/arrived/<snapshot>/       snapshots that a move has brought
+//! volumes/.store/<name>/            the notes, and the driver's own files
+//!   trees/snapshots/<snapshot>/     a snapshot's data and metadata
+//!   trees/work/                     a snapshot that is being created or deleted
+//!   trees/outgoing-<server>         the consistent state that is being sent to that server
+//!   trees/incoming, trees/copy      the copy being received, and the last complete copy
+//!   trees/arrived/<snapshot>/       snapshots that were received in a move
 //! ```
 
 use crate::engine::context::AgentContext;
@@ -24,13 +25,13 @@ use std::{
     sync::Arc,
 };
 
-/// A note: how the volume is stored. Without it, it is a plain directory.
+/// The metadata file that records how the volume is stored. Without it, the volume is a plain directory.
 pub const STORAGE_NOTE: &str = "storage";
-/// A note: the last epoch in which this server was the holder.
+/// The metadata file that records the last epoch in which this server was the volume's holder.
 pub const HELD_EPOCH_NOTE: &str = "held";
-/// A note: the tree that is a complete copy. Nothing writes to that tree.
+/// The metadata file that names the directory with a complete copy of the volume. Nothing writes to that directory.
 pub const COMPLETE_COPY_NOTE: &str = "complete";
-/// A note: no container has mounted the present data.
+/// The marker file which shows that no container has mounted the volume's current data.
 pub const UNUSED_NOTE: &str = "unused";
 
 pub const SNAPSHOTS: &str = "snapshots";
@@ -42,21 +43,22 @@ const WORK: &str = "work";
 const DATA: &str = "data";
 const INFO: &str = "info";
 
-/// Data that a move or a restore has replaced is kept so long.
+/// How long the data that a move or a restore has replaced is kept as a snapshot.
 pub const REPLACED_RETENTION: Span = Span::seconds(86_400);
 
-/// A volume and its driver.
+/// A volume's location on this server, together with its storage driver.
 pub struct VolumeStore {
     pub location: VolumeLocation,
     pub driver: Arc<dyn Volumes>,
 }
 
-/// A volume as a first mount makes it.
+/// Returns the location of a volume with the default storage, a plain directory, as a first mount creates it.
 pub fn default_location(ctx: &AgentContext, name: &str) -> VolumeLocation {
     VolumeLocation { volumes: ctx.volumes.clone(), name: name.to_owned(), storage: Storage::default() }
 }
 
-/// Says which volume an error is about.
+/// Returns a function that converts an I/O error into an API error which names the volume and the server. A wrapped API error is
+/// returned unchanged.
 pub fn volume_error(ctx: &AgentContext, name: &str) -> impl Fn(io::Error) -> Error + use<> {
     let place = format!("volume {name} on {}", ctx.server);
     move |error| {
@@ -64,7 +66,7 @@ pub fn volume_error(ctx: &AgentContext, name: &str) -> impl Fn(io::Error) -> Err
     }
 }
 
-/// Names of volumes and snapshots become paths.
+/// Validates the name of a volume or snapshot, which is used as a path component.
 pub fn validate_name(name: &str) -> io::Result<()> {
     let wrong = || io::Error::other(Error::usage(format!("{name:?} is not a name: use 1 to 200 letters, digits and ._-")));
     api::spec::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
@@ -75,7 +77,7 @@ pub fn now() -> Timestamp {
 }
 
 impl VolumeStore {
-    /// Touches no file.
+    /// Looks up the driver for `storage`, without accessing any file.
     pub fn new(ctx: &AgentContext, name: &str, storage: Storage) -> io::Result<Self> {
         validate_name(name)?;
         let driver = ctx.drivers.volumes.iter().find(|driver| driver.driver() == storage.driver).cloned();
@@ -83,20 +85,20 @@ impl VolumeStore {
         Ok(Self { location: VolumeLocation { storage, ..default_location(ctx, name) }, driver })
     }
 
-    /// As its note says. It may not exist.
+    /// Loads a volume's storage settings from its metadata, or uses the defaults. The volume need not exist.
     pub fn find(ctx: &AgentContext, name: &str) -> io::Result<Self> {
         validate_name(name)?;
         Self::new(ctx, name, read(&default_location(ctx, name).store_dir().join(STORAGE_NOTE))?.unwrap_or_default())
     }
 
-    /// The same, with its trees mounted.
+    /// Like [`Self::find`], but also mounts the volume's storage.
     pub fn open(ctx: &AgentContext, name: &str) -> io::Result<Self> {
         let disk = Self::find(ctx, name)?;
         disk.driver.attach(&disk.location)?;
         Ok(disk)
     }
 
-    /// Makes or grows the room for its trees.
+    /// Creates, grows or mounts the volume's backing storage, as its storage settings require.
     pub fn provision(&self) -> io::Result<()> {
         match self.note::<Storage>(STORAGE_NOTE)? {
             Some(noted) if noted == self.location.storage => self.driver.attach(&self.location),
@@ -107,13 +109,14 @@ impl VolumeStore {
         }
     }
 
-    /// The data, which must exist.
+    /// Returns the path of the volume's current data. Fails if it does not exist.
     pub fn live(&self) -> io::Result<PathBuf> {
         let live = self.location.live();
         if live.try_exists()? { Ok(live) } else { Err(io::Error::other(format!("its data is missing from {}", live.display()))) }
     }
 
-    /// Gives the data the volume's name, if the driver keeps it elsewhere. The link dangles while the pool is not mounted.
+    /// Creates a symlink from the volume's path to its data, if the driver keeps the data elsewhere. The link dangles while the
+    /// pool is not mounted.
     pub fn link(&self) -> io::Result<()> {
         let (live, path) = (self.live()?, self.location.path());
         if live == path || path.is_symlink() {
@@ -140,18 +143,18 @@ impl VolumeStore {
         if path.try_exists()? { fs::remove_file(&path).and_then(|()| flush_parent(&path)) } else { Ok(()) }
     }
 
-    /// The complete copy, if there is one.
+    /// Returns the path of the volume's last complete copy, if there is one.
     pub fn complete_copy(&self) -> io::Result<Option<PathBuf>> {
         Ok(self.note::<String>(COMPLETE_COPY_NOTE)?.map(|tree| self.tree(&tree)).filter(|tree| tree.exists()))
     }
 
-    /// Copies a tree that nobody writes to.
+    /// Copies a directory tree, which must not be written to meanwhile.
     pub fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut copier = self.driver.copier(from, to)?;
         copier.capture().and_then(|()| copier.flush())
     }
 
-    /// The snapshots in [`SNAPSHOTS`] or [`ARRIVED`], oldest first.
+    /// Lists the snapshots in [`SNAPSHOTS`] or [`ARRIVED`], oldest first.
     pub fn list(&self, directory: &str) -> Vec<VolumeSnapshot> {
         let places = super::names(&self.tree(directory)).into_iter().map(|name| self.tree(directory).join(name));
         let mut all: Vec<VolumeSnapshot> =
@@ -160,14 +163,15 @@ impl VolumeStore {
         all
     }
 
-    /// The tree of a snapshot, which must exist.
+    /// Returns the path of a snapshot's data. Fails if the snapshot does not exist.
     pub fn snapshot(&self, name: &str) -> io::Result<PathBuf> {
         validate_name(name)?;
         let missing = || io::Error::other(Error::not_found(format!("volume {} has no snapshot {name}", self.location.name)));
         Some(self.tree(SNAPSHOTS).join(name).join(DATA)).filter(|tree| tree.exists()).ok_or_else(missing)
     }
 
-    /// Describes a snapshot of this moment, under a free name.
+    /// Returns the metadata for a snapshot taken now, with an unused name made of `prefix` and the time. It expires after
+    /// `retention`.
     pub fn new_snapshot_info(&self, prefix: &str, retention: Option<Span>) -> VolumeSnapshot {
         let (taken, mut number) = (now(), 1);
         let mut name = timestamped_name(prefix, taken);
@@ -178,7 +182,8 @@ impl VolumeStore {
         VolumeSnapshot { name, taken, expires: retention.map(|kept| taken.after(kept)), scheduled: false }
     }
 
-    /// Turns the data into a snapshot. It never passes through the scratch space, which is cleared after a crash.
+    /// Turns the volume's current data into a snapshot by renaming it. The data never passes through the scratch directory, which
+    /// is cleared after a crash.
     pub fn move_to_snapshot(&self, info: &VolumeSnapshot) -> io::Result<()> {
         let place = self.tree(SNAPSHOTS).join(&info.name);
         fs::create_dir_all(&place)?;
@@ -189,12 +194,12 @@ impl VolumeStore {
         rename(&self.location.live(), &place.join(DATA))
     }
 
-    /// Deletes a snapshot. It is unlisted first, so a part of it is never taken for the whole.
+    /// Deletes a snapshot. It is first moved to the scratch directory, so that a partly deleted snapshot is never listed.
     pub fn delete_snapshot(&self, directory: &str, name: &str) -> io::Result<()> {
         self.clear_scratch()?;
         let place = self.tree(directory).join(name);
         match rename(&place, &self.tree(WORK)) {
-            // A full btrfs has no room for a rename, but deletes a subvolume in one step.
+            // A full btrfs has no space for a rename, but it deletes a subvolume atomically.
             Err(error) if error.kind() == io::ErrorKind::StorageFull && self.location.storage.size.is_some() => {
                 self.driver.remove_tree(&place.join(DATA)).map(|()| drop(fs::remove_dir_all(place)))
             }
@@ -211,7 +216,7 @@ impl VolumeStore {
         }
     }
 
-    /// Empty scratch space. The caller has claimed the volume.
+    /// Creates an empty scratch directory. The caller must hold the volume's lock.
     pub fn scratch(&self) -> io::Result<Scratch<'_>> {
         self.provision()?;
         self.clear_scratch()?;
@@ -220,14 +225,14 @@ impl VolumeStore {
     }
 }
 
-/// The place for a tree that is being made. What is left there is removed when this is dropped.
+/// The scratch directory in which a new tree is built. Dropping it removes whatever is left there.
 pub struct Scratch<'a> {
     pub disk: &'a VolumeStore,
     pub data: PathBuf,
 }
 
 impl Scratch<'_> {
-    /// Keeps the tree as a snapshot.
+    /// Saves the scratch directory's tree as a snapshot in `directory`.
     pub fn save_as_snapshot(&self, directory: &str, info: &VolumeSnapshot) -> io::Result<()> {
         validate_name(&info.name)?;
         write(&self.disk.tree(WORK).join(INFO), info)?;
@@ -244,7 +249,7 @@ impl Drop for Scratch<'_> {
     }
 }
 
-/// Renames durably, and replaces nothing.
+/// Renames a path and syncs the new parent directory. Fails if `to` exists.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
     renameat2(AT_FDCWD, from, AT_FDCWD, to, RenameFlags::RENAME_NOREPLACE)?;

@@ -1,7 +1,7 @@
-//! Both sides of a session that carries volumes to another server. Everything here blocks.
+//! The sending and receiving sides of a session that transfers volumes to another server. All functions block.
 //!
-//! A round changes `incoming` in place. Before it does, the last complete state is copied to `copy`, so one of the two is whole at
-//! every moment, and a note says which.
+//! Each round updates the `incoming` directory in place. Beforehand, the last complete state is copied to `copy`. One of the two
+//! is therefore always complete, and a metadata file records which.
 
 use super::{
     locks::{self, Quiesced, VolumeLock, WAIT_TIMEOUT},
@@ -23,16 +23,17 @@ use std::{
 };
 use treesync::{Receiver, Sender, Trees, frame::Signal};
 
-/// One side of a session.
+/// One side of a volume transfer between two servers.
 pub struct Session<'a> {
     pub ctx: &'a Arc<AgentContext>,
     pub order: &'a SyncRequest,
-    /// The files of the containers that move too.
+    /// The directories of the containers that move together with the volumes.
     pub trees: Trees,
 }
 
 impl Session<'_> {
-    /// Waits until this server has taken such a role in each volume.
+    /// Waits until every volume of the transfer has its assigned role applied and satisfies `condition`. Fails if a volume has an
+    /// error or a newer epoch.
     fn wait_until_ready(&self, condition: impl Fn(&State, &str, &AssignedVolume) -> bool) -> io::Result<()> {
         for (name, epoch) in &self.order.volumes {
             let mut failure = None;
@@ -62,7 +63,7 @@ impl Session<'_> {
         volumes.chain(self.trees.clone().into_iter().map(Ok)).collect()
     }
 
-    /// The holder's side.
+    /// Runs the sending side of the transfer, on the volumes' holder.
     pub fn send(&self, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
         self.wait_until_ready(|_, _, told| told.role == Role::Holder)?;
         let disks = self.open_volumes()?;
@@ -70,7 +71,7 @@ impl Session<'_> {
             if let SyncPayload::Snapshot(one) = &self.order.cargo { disk.snapshot(&one.name) } else { disk.live() }
         };
         if self.order.cargo == SyncPayload::Copy {
-            // A holder whose data is gone has to notice, and give up its lease.
+            // On an error, reconcile the volumes, so that a holder whose data is gone detects that and gives up its lease.
             return self.send_copies(&disks, from, to).inspect_err(|_| self.ctx.storage.wake());
         }
         let mut sender = Sender::new(self.trees(&disks, source)?, from)?;
@@ -80,7 +81,7 @@ impl Session<'_> {
         let _claims = self.lock_trees("")?;
         if let SyncPayload::Move { pause, .. } = self.order.cargo {
             self.wait_until_ready(|_, _, told| told.pause == Some(pause))?;
-            // After a power cut, an older assignment would start the pods again.
+            // Flush the assignment, or after a power cut an older one would restart the pods.
             super::flush_assignment(self.ctx)?;
             self.order.volumes.keys().try_for_each(|name| locks::wait_until_stopped(self.ctx, name))?;
         }
@@ -88,10 +89,11 @@ impl Session<'_> {
         sender.round(to, true)
     }
 
-    /// Pods are frozen only for a local copy, so they never wait for the network.
+    /// Replicates the volumes to a server that keeps a copy, one round per request. Pods are frozen only while a local copy is
+    /// captured, so they never wait for the network.
     fn send_copies(&self, disks: &[VolumeStore], from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
-        // A copy can take over as soon as it is complete. By then every writer must be under the lease, and the target among those
-        // whose promise is needed, also after a power cut.
+        // A copy can take over as soon as it is complete. By then every writer must run under the lease, and renewals must
+        // require the target's promise, even after a power cut.
         self.wait_until_ready(|state, name, told| told.copies.contains(&self.order.to) && is_fenced(state, name, told))?;
         super::flush_assignment(self.ctx)?;
         let outgoing = format!("{OUTGOING}{}", self.order.to);
@@ -112,7 +114,7 @@ impl Session<'_> {
         }
     }
 
-    /// The other server's side.
+    /// Runs the receiving side of the transfer.
     pub fn receive(&self, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
         let role = if self.order.cargo == SyncPayload::Copy { Role::Copy } else { Role::Target };
         self.wait_until_ready(|_, _, told| told.role == role)?;
@@ -139,19 +141,19 @@ impl Session<'_> {
 
     fn complete(&self, disk: &VolumeStore) -> io::Result<()> {
         let name = &disk.location.name;
-        // A round removes the tree if the source has vanished.
+        // Fail if the directory is missing: a round removes it if the source has vanished.
         disk.tree(INCOMING).metadata()?;
         if let SyncPayload::Snapshot(info) = &self.order.cargo {
             let (_claim, work) = (VolumeLock::volume(self.ctx, name)?, disk.scratch()?);
             return disk.copy(&disk.tree(INCOMING), &work.data).and_then(|()| work.save_as_snapshot(ARRIVED, info));
         }
-        // The holder may have renewed its lease before it knew of this copy.
+        // Extend the promise, because the holder may have renewed its lease before this copy was assigned.
         super::leases::extend_promise(&mut self.ctx.lock(), name);
         disk.set_note(COMPLETE_COPY_NOTE, &INCOMING)
     }
 }
 
-/// Waits for the order to send a round. Returns whether it is the last.
+/// Waits for the peer to request a round. Returns whether it is the last round.
 fn wait_for_round(from: &mut dyn Read) -> io::Result<bool> {
     match Signal::read(from)? {
         Signal::Round { last } => Ok(last),
@@ -165,7 +167,7 @@ fn is_fenced(state: &State, name: &str, told: &AssignedVolume) -> bool {
     pods.all(|pod| pod.record.leases.contains(&lease) || !pod.is_up() && !pod.acting)
 }
 
-/// Frees `incoming` for the next round.
+/// Copies the complete state from `incoming` to `copy`, so that the next round can modify `incoming`.
 fn preserve_complete_copy(disk: &VolumeStore, copier: &mut Option<Box<dyn Copier>>) -> io::Result<()> {
     match disk.complete_copy()? {
         None => return disk.clear_note(COMPLETE_COPY_NOTE),
@@ -181,7 +183,8 @@ fn preserve_complete_copy(disk: &VolumeStore, copier: &mut Option<Box<dyn Copier
     disk.set_note(COMPLETE_COPY_NOTE, &COPY)
 }
 
-/// A former holder begins with the data that it has set aside, so only the changes are sent.
+/// Creates `incoming` if it is missing, from the newest snapshot if there is one. A previous holder thus starts from its old
+/// data, and only the changes are sent.
 fn seed(disk: &VolumeStore) -> io::Result<()> {
     match disk.list(SNAPSHOTS).last() {
         _ if disk.tree(INCOMING).try_exists()? => Ok(()),

@@ -1,7 +1,7 @@
 //! Read-only copies of other containers' anonymous volumes, for `--volumes-from`.
 //!
-//! A lone container keeps those in its writable layer. The kernel does not define what happens when a second container writes
-//! to that layer, so the second one gets a copy at each start. The copy is removed with it.
+//! A standalone container keeps its anonymous volumes in its writable layer. Writing to that layer from a second container is
+//! undefined in overlayfs, so the second container gets a fresh copy at each start. The copy is removed with that container.
 
 use crate::{engine::context::AgentContext, files::archive, images::pull::pull};
 use api::{
@@ -15,14 +15,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Below the agent's state directory.
+/// The directory that holds the copies, relative to the agent's state directory.
 const COPIES_DIR: &str = "volume-copies";
 
 fn directory(ctx: &AgentContext, id: InstanceId) -> PathBuf {
     ctx.state_dir.join(COPIES_DIR).join(id.to_string())
 }
 
-/// The mounts of a container's copies.
+/// Returns the read-only mounts for a container's copied volumes.
 pub(super) fn mounts(ctx: &AgentContext, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
     let mount = |(number, copy): (usize, &CopiedVolume)| MountRun {
         subpath: None,
@@ -33,7 +33,7 @@ pub(super) fn mounts(ctx: &AgentContext, id: InstanceId, container: &ContainerTe
     container.copied_volumes.iter().enumerate().map(mount).collect()
 }
 
-/// Makes a container's copies anew.
+/// Recreates a container's copied volumes from their source containers.
 pub(super) fn refresh(ctx: &AgentContext, id: InstanceId, container: &ContainerTemplate) -> Result<(), DriverError> {
     for (copy, MountRun { source, .. }) in container.copied_volumes.iter().zip(mounts(ctx, id, container)) {
         let failed = |why: String| DriverError::fatal(format!("cannot copy {} of {}: {why}", copy.path, copy.from));
@@ -51,7 +51,7 @@ pub(super) fn refresh(ctx: &AgentContext, id: InstanceId, container: &ContainerT
     Ok(())
 }
 
-/// The id and the first container of the newest pod with this name.
+/// Returns the id and the first container of the newest pod with this name.
 fn find(ctx: &AgentContext, name: &str) -> Option<(InstanceId, ContainerTemplate)> {
     let state = ctx.lock();
     let (id, _) = state.assignment.as_ref()?.pods.iter().rev().find(|(_, pod)| pod.display == name)?;
@@ -65,7 +65,7 @@ pub(super) struct PodContainer<'a> {
     pub name: &'a Name,
 }
 
-/// Copies a directory of a container that runs or has run. A path that is no directory there leaves `into` empty.
+/// Copies a directory out of a container that is running or has run. If `path` is not a directory there, `into` stays empty.
 pub(super) fn copy_from_pod(ctx: &AgentContext, container: PodContainer<'_>, path: &str, into: &Path) -> Result<(), DriverError> {
     let (inspect, PodContainer { id, name }) = (&ctx.drivers.inspect, container);
     let (root, first) = (inspect.root_directory(id, Some(name))?, inspect.root_host_id(id, Some(name))?);
@@ -73,7 +73,7 @@ pub(super) fn copy_from_pod(ctx: &AgentContext, container: PodContainer<'_>, pat
     copied.map(drop).map_err(|error| DriverError::retryable(error.message))
 }
 
-/// Copies a directory of a container that has never run.
+/// Copies a directory out of the image of a container that has never run.
 fn copy_from_image(ctx: &AgentContext, container: &ContainerTemplate, path: &str, into: &Path) -> Result<(), DriverError> {
     let source = ctx.lock().assignment.as_ref().map(|assignment| (ctx.sources)(assignment));
     let source = source.ok_or_else(|| DriverError::retryable("this server has no assignment yet"))?;
@@ -82,7 +82,7 @@ fn copy_from_image(ctx: &AgentContext, container: &ContainerTemplate, path: &str
     images.iter().try_for_each(|image| ctx.drivers.builder.copy_out(&image.layers, path, into))
 }
 
-/// Removes the copies of a pod.
+/// Removes a pod's copied volumes.
 pub(super) fn remove(ctx: &AgentContext, id: InstanceId) -> Result<(), DriverError> {
     remove_directory(&directory(ctx, id))
         .map_err(|error| DriverError::retryable(format!("cannot remove copied volumes: {error}")))

@@ -7,9 +7,9 @@ use std::{fmt, net::SocketAddrV4, num::NonZeroU16, str::FromStr};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Backend {
-    /// Where connections go.
+    /// The address that connections are forwarded to.
     pub address: SocketAddrV4,
-    /// Its share of new connections, relative to the other backends of the route.
+    /// The backend's share of new connections, relative to the other backends of the route.
     pub weight: NonZeroU16,
 }
 

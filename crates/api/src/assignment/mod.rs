@@ -1,4 +1,4 @@
-//! Assignments: everything one server must be, with a generation. Cut from specs, plan and reports by the control plane.
+//! Assignments: the complete desired state of one server. The control plane derives them from specs, the plan and reports.
 
 mod backend;
 
@@ -28,29 +28,31 @@ use std::{
     sync::Arc,
 };
 
-/// The full set for one server. An agent refuses an older generation, and different content under the same one.
+/// The complete desired state of one server. An agent rejects an older generation, and different content under the same
+/// generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Assignment {
-    /// Grows with every change; comparable only within one cluster and server.
+    /// Increases with every change. Generations are comparable only within one cluster and server.
     pub generation: u64,
-    /// For whom.
+    /// The server that this assignment is for.
     pub server: Name,
-    /// Its place in the cluster's network.
+    /// The server's configuration in the cluster network.
     pub network: NetworkAssignment,
-    /// Its part of further networks, as far as pods here are in them.
+    /// The server's segments of the additional networks that its pods are attached to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<Name, Segment>,
-    /// Every pod that shall exist here. Any other of ours is stopped and removed.
+    /// Every pod that should exist on the server. The agent stops and removes any other pod that Roost created.
     pub pods: BTreeMap<InstanceId, PodAssignment>,
-    /// This server was lost: what runs here and is not in `pods` was replaced meanwhile, and has no time to lose with its end.
+    /// Whether the server had been declared lost. Pods that still run there but are not in `pods` have already been replaced, and
+    /// must be stopped without delay.
     #[serde(default)]
     pub replaced: bool,
-    /// Templates the pods refer to, by digest, so that a hundred instances carry one.
+    /// The pods' templates by digest, so that many instances share one copy.
     pub templates: BTreeMap<String, Arc<PodTemplate>>,
-    /// Volumes with a record that this server has a part in, or that its pods mount.
+    /// The recorded volumes that this server holds or copies, or that its pods mount.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, AssignedVolume>,
-    /// What files of the pods are made of: `config/nginx`.
+    /// The contents of the pods' projected files, by source, such as `config/nginx`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub given: BTreeMap<String, ProjectedContent>,
     /// Ids of the keys that secrets are encrypted with. The agent fetches those it lacks and deletes all others.
@@ -59,80 +61,81 @@ pub struct Assignment {
     /// Every share and pool of the cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shared: BTreeMap<Name, crate::volume::shared_storage::AssignedSource>,
-    /// What the DNS server answers.
+    /// The records that the server's DNS server returns.
     pub names: Arc<NameTable>,
-    /// Ports of this server that lead to pods.
+    /// The published ports of this server and the pods behind them.
     pub routes: Arc<Vec<Route>>,
 }
 
-/// The text of files, in one version.
+/// One version of the content of a projected file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Given")]
 pub struct ProjectedContent {
-    /// Another text has another number.
+    /// The version number, which changes whenever the content changes.
     pub version: u64,
-    /// The text.
+    /// The content.
     pub text: ProjectedText,
 }
 
-/// The text of files. Cheap to clone.
+/// The text of a projected file. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "GivenText")]
 pub enum ProjectedText {
-    /// As it is.
+    /// Unencrypted text.
     Plain(Arc<str>),
-    /// Encrypted. What comes out is in Base64.
+    /// Encrypted text. It decrypts to the Base64 encoding of the content.
     Sealed(Arc<str>),
 }
 
-/// One pod that shall exist.
+/// One pod that should exist on the server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PodAssignment {
-    /// `web/3` or `c1`; what people see.
+    /// The name shown to users, such as `web/3` or `c1`.
     pub display: String,
-    /// Host name inside: `web-3` or `c1`.
+    /// The host name inside the pod, such as `web-3` or `c1`.
     pub hostname: String,
-    /// Which entry of `templates`.
+    /// The key of the pod's template in `templates`.
     pub template: String,
-    /// Its address: the one that leads to it.
+    /// The address at which the pod is reached.
     pub address: Ipv4Addr,
-    /// Its links to further networks.
+    /// The pod's leases in additional networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
-    /// What to make of it.
+    /// The desired lifecycle state of the pod.
     pub wanted: Wanted,
-    /// For a lone container: on, off or frozen. `On` for a job's instance.
+    /// The desired power state of a standalone container: on, off or frozen. Always on for a job's instance.
     pub power: Power,
-    /// For a lone container: restarts asked for.
+    /// The number of restarts requested for a standalone container.
     pub restarts: u32,
-    /// Time that its stop may take, when that is not the template's.
+    /// The grace period for stopping the pod, if it overrides the template's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Span>,
-    /// Checks of what it offers to others, by name.
+    /// The health checks of the services that the pod offers, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, HealthCheck>,
-    /// Changed files do not restart it yet: other instances of its job have the turn.
+    /// Whether a restart for changed projected files must wait, because other instances of the job restart first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_files: bool,
-    /// For a draining instance: whether balancers, names, routes and discovery have stopped sending it requests. While this is false, the
-    /// agent stops the instance only at its drain timeout. An older manager leaves it out, and the agent then waits for a fixed time.
+    /// For a draining instance: whether load balancers, DNS, routes and discovery have stopped sending it requests. While this is
+    /// false, the agent stops the instance only at its drain timeout. An older manager omits the field, and the agent then waits
+    /// for a fixed time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<bool>,
 }
 
-/// A server's place in the cluster's network.
+/// A server's configuration in the cluster network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkAssignment {
-    /// Own number.
+    /// This server's number.
     pub number: u16,
-    /// Own address on the underlay.
+    /// This server's underlay address.
     pub underlay: IpAddr,
-    /// Own containers.
+    /// The subnet of this server's containers.
     pub subnet: ipnet::Ipv4Net,
-    /// All containers of the cluster.
+    /// The address range of all containers in the cluster.
     pub range: ipnet::Ipv4Net,
-    /// Their IPv6 subnet.
+    /// The IPv6 subnet of the cluster's containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Prefix>,
     /// VXLAN network identifier.
@@ -140,94 +143,99 @@ pub struct NetworkAssignment {
     /// How servers are connected.
     #[serde(default, rename = "type")]
     pub kind: NetworkType,
-    /// Names end in this.
+    /// The cluster's DNS domain.
     pub domain: String,
     /// Every other server.
     pub peers: Vec<Peer>,
     /// Key rotations, and servers behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
-    /// The BGP sessions of the first network, when it has the type `bgp`.
+    /// The BGP sessions of the default network, if its type is `bgp`.
     #[serde(default)]
     pub speaker: Option<BgpSpeaker>,
 }
 
-/// Another server.
+/// Another server in the cluster network.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
-    /// Its name.
+    /// The server's name.
     pub name: Name,
-    /// Its number.
+    /// The server's number.
     pub number: u16,
-    /// Its address on the underlay.
+    /// The server's underlay address.
     pub underlay: IpAddr,
-    /// Its containers.
+    /// The subnet of the server's containers.
     pub subnet: ipnet::Ipv4Net,
-    /// What its encrypted link is known by.
+    /// The server's WireGuard public key.
     #[serde(default)]
     #[schemars(with = "Option<String>")]
     pub key: Option<PublicKey>,
 }
 
-/// What DNS answers, relative to the cluster's domain: `web` → six addresses, `web-3.web` → one, `c1` → one.
+/// The cluster's DNS records, relative to its domain. For example, `web` has the addresses of all its instances, and `web-3.web`
+/// and `c1` have one each.
 ///
-/// Only instances that serve are in it.
+/// Only ready instances are included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NameTable {
     /// Addresses by relative lower-case name, without the domain.
     pub names: BTreeMap<String, Vec<Ipv4Addr>>,
-    /// Addresses of servers by lower-case host name, whole, without the final dot.
+    /// Server addresses by fully qualified, lower-case host name, without the final dot.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, Vec<Ipv4Addr>>,
-    /// Who answers for other domains, each without dots at its ends: the endpoints for `consul`. None of them there: nobody does.
+    /// The DNS servers for delegated domains, such as the discovery endpoints for `consul`. Domains have no leading or trailing
+    /// dot. An empty list means that no server is available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub domains: BTreeMap<String, Vec<Ipv4Addr>>,
-    /// Further networks: who asks from one is answered with addresses in it, if there are any.
+    /// The subnets of additional networks. A query from one of them receives addresses in the same subnet, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<ipnet::Ipv4Net>,
-    /// Those of them that are physical LANs: other DNS servers know the hosts there that are no containers.
+    /// The entries of `networks` that are physical LANs. Other DNS servers resolve the hosts there that are not containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lans: Vec<ipnet::Ipv4Net>,
     /// IPv6 subnets of networks, by their IPv4 subnets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ipv6: BTreeMap<ipnet::Ipv4Net, Prefix>,
-    /// The server of each address in a further network. An agent without a manager needs it to drop the addresses of a dead server.
+    /// The server of each address in an additional network. An agent that cannot reach a manager uses it to drop the addresses of
+    /// a failed server.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lease_servers: BTreeMap<Ipv4Addr, Name>,
-    /// Addresses to leave out of the answers for `domains`. An agent without a manager sets them, and they are never sent or stored.
+    /// Addresses to omit from responses for `domains`. An agent sets them while it cannot reach a manager. They are never sent or
+    /// stored.
     #[serde(skip)]
     pub withheld: BTreeSet<Ipv4Addr>,
 }
 
-/// A port of the server and the pods behind it. Connections are spread over the targets.
+/// A published port of the server and the pods behind it. Connections are balanced across the targets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Route {
     /// Port on the server.
     pub port: u16,
-    /// Number of consecutive ports, which begin at `port` and at the port of each target. Default: 1.
+    /// The number of consecutive ports, starting at `port` and at the port of each target. Default: 1.
     #[serde(default = "crate::spec::one_port", skip_serializing_if = "crate::spec::is_one_port")]
     pub count: u16,
-    /// Ports of a range that the server itself uses. The agent sets them, and they are never sent or stored.
+    /// Ports in the range that the server itself uses, and that are therefore not forwarded. The agent sets them, and they are
+    /// never sent or stored.
     #[serde(skip)]
     pub except: Vec<u16>,
     /// TCP or UDP.
     pub protocol: Protocol,
-    /// Address of the server that it is published on; all when absent.
+    /// The server address that the port is published on. Default: all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
-    /// A virtual address that the port is at, instead of the server's own.
+    /// The virtual address that the port listens on, instead of the server's own addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Ipv4Addr>,
-    /// How connections are spread over the targets.
+    /// The method of balancing connections across the targets.
     #[serde(default)]
     pub spread: Spread,
-    /// Pods that serve, in order of slot, with their weights. Empty: the port is known, and refused.
+    /// The ready pods in slot order, with their weights. If the list is empty, connections to the port are refused.
     #[schemars(with = "Vec<String>")]
     pub targets: Vec<Backend>,
 }
 
 impl Route {
-    /// The ports on the server or at the virtual address.
+    /// Returns the range of ports that the route listens on.
     pub const fn ports(&self) -> crate::spec::PortRange {
         crate::spec::PortRange::new(self.port, self.count, self.protocol)
     }

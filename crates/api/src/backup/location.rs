@@ -1,4 +1,4 @@
-//! Where a repository is. The syntax is restic's, so the same text works with restic alone.
+//! Parses the location of a backup repository. The syntax is restic's, so the same text also works with restic itself.
 
 use crate::{Error, Result, path};
 use std::path::{Component, Path};
@@ -6,16 +6,16 @@ use std::path::{Component, Path};
 /// A repository's location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location<'a> {
-    /// A directory of the server.
+    /// A local directory on the server.
     Directory(&'a Path),
     /// A directory of an SFTP server. `host` may begin with `user@`.
     Sftp { host: &'a str, port: Option<u16> },
-    /// A bucket.
+    /// An S3 bucket.
     S3,
 }
 
 impl<'a> Location<'a> {
-    /// Reads one. Errors do not repeat the text, which may hold a password.
+    /// Parses a location. Errors do not repeat the input, which may contain a password.
     pub fn parse(text: &'a str) -> Result<Self> {
         let found = match text.split_once(':') {
             _ if text.contains(char::is_control) => Err("a repository's name cannot contain control characters"),
@@ -48,7 +48,7 @@ fn parse_sftp(rest: &str) -> Option<Location<'_>> {
         Some((host, port)) => (host, Some(port.parse().ok()?)),
         None => (authority, None),
     };
-    // The host becomes an argument of ssh.
+    // The host is passed to ssh as an argument, so it must not look like an option.
     let is_plain = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte));
     let is_named = host.split('@').all(|part| !part.is_empty() && !part.starts_with('-'));
     (is_plain && is_named && !path.is_empty() && !path.contains('@')).then_some(Location::Sftp { host, port })

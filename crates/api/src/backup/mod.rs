@@ -1,4 +1,4 @@
-//! Backups as they run: their subjects, their status, and requests to restore. The schedule itself is [`crate::noun::Backup`].
+//! Backup subjects, status and restore requests. The schedule itself is [`crate::noun::Backup`].
 
 pub mod contents;
 mod location;
@@ -17,14 +17,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// The status of every backup, in the manager's API.
+/// The manager's API path that returns the status of every backup.
 pub const STATUS: &str = "/v1/backups:status";
-/// [`Status`] by name, in the store.
+/// The store key prefix of each backup's [`Status`], followed by the backup's name.
 pub const KEY_PREFIX: &str = "backup/";
-/// The label of a proof's throw-away container. Its value is the backup's name.
+/// The label of the temporary container in which a test restore (a proof) is checked. Its value is the backup's name.
 pub const PROOF_LABEL: &str = "roost.backup.proof";
 
-/// What a backup saves, or what is restored from one.
+/// The object that a backup saves, or that is restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", content = "name", rename_all = "snake_case")]
 #[schemars(rename = "BackupSubject")]
@@ -46,7 +46,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// Its name without its kind.
+    /// Returns the subject's name without its kind.
     pub fn name(&self) -> &str {
         match self {
             Self::Volume(name) => name,
@@ -55,7 +55,7 @@ impl Subject {
         }
     }
 
-    /// The volume that holds all its data, if there is one.
+    /// Returns the volume that holds all of the subject's data, if there is one.
     pub fn volume(&self) -> Option<String> {
         match self {
             Self::Volume(name) => Some(name.clone()),
@@ -64,7 +64,7 @@ impl Subject {
         }
     }
 
-    /// Refuses a name that no volume can have.
+    /// Returns an error if the subject's volume name is invalid.
     pub fn check(&self) -> Result<()> {
         let wrong = self.volume().filter(|name| !crate::spec::validate::is_volume_name(name));
         wrong.map_or(Ok(()), |name| Err(Error::usage(format!("{name:?} is not a volume's name: use letters, digits and ._-"))))
@@ -107,30 +107,30 @@ impl FromStr for Subject {
     }
 }
 
-/// How a backup has gone. The manager writes it.
+/// The results of a backup's recent operations. The manager writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(rename = "BackupStatus")]
 pub struct Status {
-    /// Identifies the backup, its subject and its repository. A change of one begins a new status.
+    /// Identifies the backup, its subject and its repository. The status is reset when one of them changes.
     pub of: String,
-    /// The last run.
+    /// The result of the last run.
     pub run: Option<Outcome>,
-    /// The last proof.
+    /// The result of the last proof (test restore).
     pub proof: Option<Outcome>,
-    /// The last removal of old restore points.
+    /// The result of the last removal of expired restore points.
     pub expiry: Option<Outcome>,
-    /// The last restore.
+    /// The result of the last restore.
     pub restore: Option<Outcome>,
     /// The time of the newest complete restore point.
     pub saved: Option<Timestamp>,
-    /// Its size before compression and deduplication.
+    /// The size of that restore point before compression and deduplication.
     pub size: Option<Bytes>,
     /// The server that last wrote to the repository.
     pub server: Option<Name>,
-    /// When a proof last succeeded.
+    /// When a proof (test restore) last succeeded.
     pub proven: Option<Timestamp>,
-    /// The restore point that it proved.
+    /// The restore point that the last successful proof verified.
     pub proven_point: Option<String>,
     /// The restore points that do not expire because a volume lost its data, oldest first.
     pub held: Vec<Hold>,
@@ -139,57 +139,57 @@ pub struct Status {
 }
 
 impl Status {
-    /// What is failing, as one word, and why.
+    /// Returns a one-word failure state and its error, if the last proof, run or expiry failed.
     pub fn failure(&self) -> Option<(&'static str, &Error)> {
         let all = [("proof-failed", &self.proof), ("failed", &self.run), ("prune-failed", &self.expiry)];
         all.into_iter().find_map(|(word, outcome)| Some((word, outcome.as_ref()?.error.as_ref()?)))
     }
 }
 
-/// How one piece of work ended.
+/// The result of one backup operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "BackupOutcome")]
 pub struct Outcome {
-    /// When it began.
+    /// When the operation started.
     pub at: Timestamp,
-    /// How long it took.
+    /// The duration of the operation.
     pub took: Span,
-    /// What was done.
+    /// A summary of what was done.
     pub summary: Option<String>,
-    /// Why it failed.
+    /// The error, if the operation failed.
     pub error: Option<Error>,
-    /// What was left out, or needs attention although the work succeeded.
+    /// Warnings about data that was skipped or needs attention, although the operation succeeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// A backup in a list.
+/// A backup, as shown in lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupView {
-    /// Its name.
+    /// The backup's name.
     pub name: Name,
-    /// What it saves.
+    /// The object that the backup saves.
     pub subject: Subject,
-    /// Its repository.
+    /// The repository's location.
     pub to: String,
-    /// Time between two runs.
+    /// The interval between runs.
     pub every: Span,
-    /// Restore points that are kept.
+    /// The number of most recent restore points to keep.
     pub keep: u32,
-    /// Days of which the last restore point is kept too.
+    /// The number of days for which the day's last restore point is also kept.
     #[serde(default)]
     pub keep_daily: u32,
-    /// Weeks of which the last restore point is kept too.
+    /// The number of weeks for which the week's last restore point is also kept.
     #[serde(default)]
     pub keep_weekly: u32,
-    /// Months of which the last restore point is kept too.
+    /// The number of months for which the month's last restore point is also kept.
     #[serde(default)]
     pub keep_monthly: u32,
-    /// When the schedule starts it next. Absent while it is paused.
+    /// The time of the next scheduled run. Absent while the backup is paused.
     pub next: Option<Timestamp>,
-    /// What it is doing now.
+    /// The operation in progress, if any.
     pub activity: Option<String>,
-    /// How it has gone.
+    /// The results of recent operations.
     pub status: Status,
 }
 
@@ -199,41 +199,41 @@ pub struct BackupView {
 pub struct BackupRestore {
     /// The restore point. Default: the newest.
     pub point: Option<String>,
-    /// What to take from it. Default: the backup's subject.
+    /// The object to restore from the restore point. Default: the backup's subject.
     pub only: Option<Subject>,
-    /// The server that it was saved on, if several had it.
+    /// The server that the object was saved on, if several servers had it.
     pub from: Option<Name>,
-    /// Restore it under this name, beside the original.
+    /// Restore the object under this name, next to the original.
     pub name: Option<Name>,
-    /// The server to restore it on. Default: where it is, or was.
+    /// The server to restore to. Default: the object's current or last server.
     pub server: Option<Name>,
-    /// Overwrite what has the name now.
+    /// Overwrite an existing object with the same name.
     pub replace: bool,
     /// For a container or job: keep the volumes that exist, and restore only the missing ones.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_volumes: bool,
-    /// Restore only this file or directory of a volume. For a container or job it is the path that its programs see.
+    /// Restore only this file or directory of a volume. For a container or job, this is the path inside the container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// Put that file or directory at this path. Default: where it was.
+    /// Restore the file or directory to this path. Default: its original path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }
 
 /// A request to restore a cluster's server on a bare machine.
 pub struct Recovery {
-    /// The repository.
+    /// The repository and its credentials.
     pub access: session::Access,
     /// The restore point. Default: the newest.
     pub point: Option<String>,
     /// Restore only this server. Default: gather the data of all servers on this machine.
     pub server: Option<Name>,
-    /// Gather them although some still answer.
+    /// Restore the data of all servers even though some of them are still reachable.
     pub all: bool,
     /// The address of this machine.
     pub advertise: Option<std::net::IpAddr>,
     /// The address of the manager, if it has changed.
     pub manager: Option<std::net::IpAddr>,
-    /// Only say what would be done.
+    /// Report what would be done, without doing it.
     pub dry_run: bool,
 }

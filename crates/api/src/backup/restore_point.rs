@@ -1,27 +1,27 @@
-//! Restore points. One is a restic snapshot for each server, and tags tie them together, so the repository describes itself.
+//! Restore points. A restore point consists of one restic snapshot per server. Tags link the snapshots, so the repository is
+//! self-describing.
 
 use crate::{Bytes, Error, Name, Result, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, str::FromStr};
 
-/// Digits of an id, as restic shows them.
+/// The number of digits in a short snapshot id, as restic prints it.
 const SHORT_ID_LEN: usize = 8;
 
 /// A snapshot as restic lists it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ResticSnapshot {
-    /// Its id.
     pub id: String,
-    /// The server that made it.
+    /// The server that created the snapshot.
     pub hostname: String,
-    /// Ours are `roost.KEY=VALUE`.
+    /// The snapshot's tags. Roost's own have the form `roost.KEY=VALUE`.
     pub tags: Vec<String>,
 }
 
 impl ResticSnapshot {
-    /// A tag of ours.
+    /// Formats a tag as `roost.KEY=VALUE`.
     pub fn tag(key: &str, value: impl std::fmt::Display) -> String {
         format!("roost.{key}={value}")
     }
@@ -31,7 +31,7 @@ impl ResticSnapshot {
         self.tags.iter().find_map(|tag| tag.strip_prefix(&prefix)?.parse().ok())
     }
 
-    /// The series and the time of its run. None: Roost did not make it.
+    /// Returns the time and series of the backup run, or `None` if Roost did not create the snapshot.
     pub fn run(&self) -> Option<(Timestamp, Series)> {
         let cluster = Timestamp(self.tag_value("cluster")?);
         Some((
@@ -41,56 +41,56 @@ impl ResticSnapshot {
     }
 }
 
-/// The restore points that one backup of one cluster has made.
+/// Identifies the restore points that belong to one backup of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "BackupSeries")]
 pub struct Series {
-    /// When the cluster was founded. Clusters often have the same name.
+    /// The cluster's creation time. It identifies the cluster, because clusters often have the same name.
     pub cluster: Timestamp,
     /// The backup's name.
     pub backup: String,
-    /// What it saves.
+    /// The object that the backup saves.
     pub subject: String,
 }
 
 impl Series {
-    /// The tags of every snapshot of a run.
+    /// Returns the tags that every snapshot of a run carries.
     pub fn tags(&self, time: Timestamp) -> Vec<String> {
         let names = [ResticSnapshot::tag("backup", &self.backup), ResticSnapshot::tag("subject", &self.subject)];
         [names, [ResticSnapshot::tag("cluster", self.cluster.0), ResticSnapshot::tag("time", time.0)]].concat()
     }
 }
 
-/// What one run has saved.
+/// A restore point: the data that one backup run saved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RestorePoint")]
 pub struct Point {
-    /// The short id of its last restic snapshot.
+    /// The short id of the run's last restic snapshot.
     pub id: String,
-    /// When the run began.
+    /// When the run started.
     pub time: Timestamp,
-    /// Whose it is.
+    /// The backup and cluster that the restore point belongs to.
     pub series: Series,
-    /// Its size before compression and deduplication.
+    /// The size before compression and deduplication.
     pub size: Bytes,
-    /// Nothing is missing from it.
+    /// Whether all of the run's snapshots are present.
     pub complete: bool,
-    /// The server of its last snapshot, which has the images and the cluster's state.
+    /// The server of the run's last snapshot, which contains the images and the cluster's state.
     pub lead: Name,
     /// The restic snapshot of each server.
     pub parts: BTreeMap<Name, String>,
-    /// It does not expire, because it is the last one with the data of a volume.
+    /// Whether the restore point is exempt from expiry, because it is the last one with a volume's data.
     #[serde(default)]
     pub held: bool,
 }
 
 impl Point {
-    /// The tag of a run's last snapshot. A run without one was interrupted, and is no restore point.
+    /// Returns the tag of a run's last snapshot. A run without this tag was interrupted and is not a restore point.
     pub fn closing_tag(parts: usize) -> String {
         ResticSnapshot::tag("parts", parts)
     }
 
-    /// The restore points among some snapshots, oldest first.
+    /// Groups restic snapshots into restore points, oldest first.
     pub fn from_snapshots(snapshots: &[ResticSnapshot]) -> Vec<Self> {
         let mut runs: BTreeMap<_, Vec<&ResticSnapshot>> = BTreeMap::new();
         for (run, saved) in snapshots.iter().filter_map(|saved| Some((saved.run()?, saved))) {
@@ -114,7 +114,8 @@ impl Point {
         })
     }
 
-    /// The one with this id, or the newest if there is no doubt about it.
+    /// Returns the restore point with this id. Without an id, returns the newest, unless it is incomplete or the points come from
+    /// several clusters.
     pub fn choose(all: &[Self], id: Option<&str>) -> Result<Self> {
         let newest = all.last().ok_or_else(|| Error::not_found("the repository has no restore point of this"))?;
         let error = match id {
@@ -131,7 +132,7 @@ impl Point {
         Err(Error { details: all.iter().map(Self::summary).collect(), ..error })
     }
 
-    /// One line about it.
+    /// Returns a one-line description of the restore point.
     pub fn summary(&self) -> String {
         let (Self { id, time, size, series, .. }, state) = (self, if self.complete { "" } else { ", incomplete" });
         format!("{id}  {time}  {size}, of the cluster founded {}{state}", series.cluster)

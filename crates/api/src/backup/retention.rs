@@ -1,10 +1,10 @@
-//! The terms of retention: calendar periods, and restore points that are held because a volume lost its data.
+//! Retention types: calendar periods, and holds that keep a restore point after a volume lost its data.
 
 use crate::{Bytes, Name, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Milliseconds of a day in UTC.
+/// The length of a UTC day in milliseconds.
 const DAY_MS: u64 = 86_400_000;
 
 /// A calendar period in UTC.
@@ -19,7 +19,7 @@ pub enum Period {
 }
 
 impl Period {
-    /// The number of the period that contains a time. Later periods have larger numbers.
+    /// Returns the number of the period that contains `time`. Later periods have larger numbers.
     pub fn number(self, time: Timestamp) -> u64 {
         match self {
             Self::Day => time.0 / DAY_MS,
@@ -39,11 +39,11 @@ impl Period {
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "BackupLoss")]
 pub enum Loss {
-    /// All or nearly all of its files were deleted.
+    /// All or nearly all of the volume's files were deleted.
     Emptied,
-    /// Another volume has its name.
+    /// The volume was replaced by another with the same name.
     Replaced,
-    /// Later restore points do not have it.
+    /// The volume is missing from later restore points.
     Gone,
 }
 
@@ -61,14 +61,14 @@ pub struct Hold {
     pub server: Name,
     /// The volume's size in the restore point.
     pub size: Bytes,
-    /// What happened to the volume afterwards.
+    /// How the volume lost its data after this restore point.
     pub loss: Loss,
-    /// When the hold ends. Absent: when it is released.
+    /// When the hold ends. If absent, it lasts until it is released.
     pub until: Option<Timestamp>,
 }
 
 impl Hold {
-    /// The warning about this hold of a backup.
+    /// Returns the warning that explains this hold to the user.
     pub fn warning(&self, backup: &Name) -> String {
         let Self { point, volume, server, size, .. } = self;
         let loss = match self.loss {

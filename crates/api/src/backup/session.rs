@@ -10,19 +10,18 @@ use std::{
     path::PathBuf,
 };
 
-/// Begins a session, in an agent's API. The body is an [`Access`].
+/// The agent's API path that starts a backup session. The request body is an [`Access`].
 pub const PATH: &str = "/v1/backups:session";
-/// The first argument of a worker process. The second is the scratch directory, and its first line of input is an [`Access`].
+/// The first argument of a worker process. The second is the scratch directory, and the first line of input is an [`Access`].
 pub const WORKER: &str = "backup-worker";
-/// The directory in the scratch directory that becomes a snapshot, or is restored from one.
+/// The subdirectory of the scratch directory that is saved as a restic snapshot, or restored from one.
 pub const DATA: &str = "data";
 
-/// A repository and what opens it.
+/// A repository's location and credentials.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// Its location.
+    /// The repository's location, in restic's syntax.
     pub repository: String,
-    /// Its passphrase.
     pub passphrase: String,
     /// A private SSH key, or an AWS credentials file.
     pub credentials: Option<String>,
@@ -30,72 +29,72 @@ pub struct Access {
     pub known_hosts: Option<String>,
 }
 
-/// Work with files and the repository.
+/// An operation on files or the repository, which the worker process performs.
 #[derive(Serialize, Deserialize)]
 pub enum Task {
     /// Creates the repository unless it exists.
     Create,
-    /// Answers with its snapshots.
+    /// Returns the repository's snapshots.
     List,
-    /// Copies trees that are in use to these places of the scratch directory.
+    /// Copies directory trees that are still in use to these paths in the scratch directory.
     Copy(BTreeMap<String, PathBuf>),
-    /// Copies what has changed since.
+    /// Copies the changes made since the `Copy` task.
     CatchUp,
-    /// Makes a snapshot of the scratch directory, and answers with its short id.
+    /// Saves the scratch directory as a restic snapshot and returns its short id.
     Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ManagerState> },
     /// Reads and verifies the whole repository.
     Check,
-    /// Chooses a snapshot, and answers with its contents.
+    /// Selects a snapshot and returns its contents.
     Open(String),
-    /// Answers with the size and digest of each volume of a snapshot whose tags lack them.
+    /// Returns the size and digest of each volume in a snapshot whose tags lack them.
     Stats(String),
-    /// Restores one file or directory of a volume in the chosen snapshot into `to`, the top of a volume. Answers with [`Merged`].
+    /// Restores one file or directory of a volume from the selected snapshot into `to`, the root of a volume. Returns [`Merged`].
     Merge { files: Files, to: PathBuf },
-    /// Restores and verifies these items of the chosen snapshot, or all. Answers with the directory that has them.
+    /// Restores and verifies these items of the selected snapshot, or all items. Returns the directory that contains them.
     Fetch(Option<Vec<String>>),
-    /// Answers with the cluster's state that was fetched.
+    /// Returns the fetched manager state.
     State,
-    /// Moves something that was fetched to its place.
+    /// Moves a fetched item to its destination.
     Install { item: String, to: PathBuf, replace: bool },
     /// Removes snapshots, and the data that only they need.
     Forget(Vec<String>),
 }
 
-/// Work that needs the agent.
+/// A command from the manager to the agent in a backup session.
 #[derive(Serialize, Deserialize)]
 pub enum Order {
-    /// Passed on to the worker.
+    /// A task that the agent forwards to the worker.
     Task(Task),
-    /// Copies volumes and containers' files as they are at one moment.
+    /// Takes a point-in-time copy of volumes and container files.
     Capture(Capture),
     /// Copies the server's key and certificate.
     Identity,
     /// Copies the image with this digest.
     Export(String),
-    /// Takes in a fetched image, and answers with its record.
+    /// Imports a fetched image and returns its record.
     Import(String),
-    /// Makes the fetched volume `from` the volume `to`, which is stored as its record says.
+    /// Installs the fetched volume `from` as the volume `to`, with the storage that its record specifies.
     InstallVolume { from: String, to: String, storage: Option<Storage> },
-    /// Gives the fetched files of the container `from` to an instance that has never run.
+    /// Installs the fetched files of the container `from` in an instance that has never run.
     InstallFiles { from: String, to: InstanceId },
-    /// Restores one file or directory into the existing volume `to`. Answers with [`Merged`].
+    /// Restores one file or directory into the existing volume `to`. Returns [`Merged`].
     Merge { files: Files, to: String, storage: Option<Storage> },
 }
 
-/// A file or directory to restore. Both paths are relative to the top of their volumes.
+/// A file or directory to restore. Both paths are relative to the roots of their volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Files {
     /// The volume's name in the snapshot.
     pub volume: String,
     /// The path in the snapshot.
     pub from: String,
-    /// The path to restore it at.
+    /// The path to restore to.
     pub to: String,
-    /// Files that exist are overwritten.
+    /// Whether to overwrite existing files.
     pub replace: bool,
 }
 
-/// What a restore of files did. A directory that was missing counts as one entry.
+/// The result of restoring files. A directory that was missing counts as one entry.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Merged {
     /// Entries that were restored.
@@ -104,38 +103,36 @@ pub struct Merged {
     pub kept: u64,
 }
 
-/// Data that has to be of one moment.
+/// A set of data that must be copied at a single point in time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Capture {
     /// Names of volumes.
     pub volumes: BTreeSet<String>,
-    /// How those are stored that have a record.
+    /// The storage settings of the volumes that have a record.
     pub storage: BTreeMap<String, Storage>,
-    /// The instances that write to it.
+    /// The instances that write to the data.
     pub writers: Vec<Writer>,
-    /// Longest time for a hook, and for the freeze.
+    /// The timeout for each hook, and for the freeze.
     pub limit: Span,
 }
 
 /// An instance that is frozen during a capture.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Writer {
-    /// Its id.
     pub id: InstanceId,
-    /// Its name.
     pub name: String,
-    /// Its own files are captured too.
+    /// Whether the instance's own files are captured too.
     pub files: bool,
     /// The command that runs before the freeze.
     pub before: Option<Vec<String>>,
-    /// The command that runs after it.
+    /// The command that runs after the freeze.
     pub after: Option<Vec<String>>,
 }
 
-/// The answer to an order or task: any number of `Progress`, then one `Done`.
+/// The response to an order or task: any number of `Progress` messages, then one `Done`.
 #[derive(Serialize, Deserialize)]
 pub enum Reply {
-    /// What is being done.
+    /// A description of the current step.
     Progress(String),
     /// The result.
     Done(Result<serde_json::Value, Error>),

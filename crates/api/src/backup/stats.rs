@@ -9,20 +9,20 @@ const COUNT_TAG: &str = "volumes";
 /// The tag of one volume: `name:bytes:files:digest:born:record`. Unknown values are empty.
 const VOLUME_TAG: &str = "volume";
 
-/// One volume as a snapshot has it.
+/// Statistics of one volume in a restic snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeStats {
     /// The volume's name.
     pub name: String,
-    /// The size of its files.
+    /// The total size of the volume's files.
     pub size: Bytes,
     /// The number of entries that are not directories. Earlier releases did not count them.
     pub files: Option<u64>,
-    /// The first digits of the digest of its names, content and metadata.
+    /// The first digits of a digest over the volume's file names, contents and metadata.
     pub digest: String,
-    /// The birth time of its directory in nanoseconds, if the file system keeps one.
+    /// The birth time of the volume's directory in nanoseconds, if the file system records one.
     pub born: Option<u64>,
-    /// When its record was created, if it has one. A record survives moves and fail-overs, and the directory does not.
+    /// When the volume's record was created, if it has one. Unlike the directory, the record survives moves and failovers.
     pub record: Option<Timestamp>,
 }
 

@@ -1,4 +1,4 @@
-//! Access to the API with bearer tokens: roles, and the link that a context is made from.
+//! API access with bearer tokens: roles, and the connection link that `roost context add` takes.
 
 use crate::{Error, Name, Result, Timestamp, path::MANAGER_PORT};
 use schemars::JsonSchema;
@@ -9,26 +9,26 @@ use std::{
     str::FromStr,
 };
 
-/// Every API token begins with this, so that secret scanners can find one.
+/// The prefix of every API token, so that secret scanners can recognise one.
 pub const TOKEN_PREFIX: &str = "roost_";
 const SCHEME: &str = "roost://";
-/// Hex digits of a SHA-256 hash.
+/// The number of hex digits in a SHA-256 fingerprint.
 const FINGERPRINT_LEN: usize = 64;
-/// Longest host name (RFC 1035, section 2.3.4).
+/// The maximum length of a host name (RFC 1035, section 2.3.4).
 const HOST_MAX: usize = 253;
 
-/// What a token may do: `admin`, `read`, `metrics` or `deploy:<job>`.
+/// The permissions of an API token: `admin`, `read`, `metrics` or `deploy:<job>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(extend("pattern" = "^(admin|read|metrics|deploy:[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)$"))]
 pub enum Role {
-    /// Everything, which includes root on every server.
+    /// Full access, which includes root on every server.
     Admin,
-    /// Lists, logs and metrics.
+    /// Read access to lists, logs and metrics.
     Read,
-    /// What Prometheus needs.
+    /// Access to the endpoints that Prometheus needs.
     Metrics,
-    /// Pushes images for this job, and upgrades it.
+    /// Permission to push images for this job and to upgrade it.
     Deploy(Name),
 }
 
@@ -56,11 +56,11 @@ impl fmt::Display for Role {
     }
 }
 
-/// An address of the API: a host name or an IP address, with a port unless that is 7443.
+/// An address of the API: a host name or an IP address, with an optional port (default: 7443).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 pub struct ApiAddress {
-    /// In lower case. An IPv6 address has no brackets here.
+    /// The host, in lower case. An IPv6 address has no brackets.
     pub host: String,
     /// The TCP port.
     pub port: u16,
@@ -112,53 +112,55 @@ macro_rules! impl_string_conversions {
 }
 impl_string_conversions!(Role, ApiAddress);
 
-/// What an API token is for.
+/// The role and scope of an API token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApiGrant {
-    /// What it may do.
+    /// The token's role.
     pub role: Role,
-    /// Who or what uses it.
+    /// A note about which user or system uses the token.
     #[serde(default)]
     pub description: String,
     /// Repositories that a `deploy` role may push to and upgrade from. A final `*` matches any text. Default: `team/<job>*`.
     #[serde(default)]
     pub repositories: Vec<String>,
-    /// Further addresses at which its user reaches the manager. The manager's certificate names them while the token exists.
+    /// Additional addresses at which the token's user reaches the manager. The manager's certificate includes them while the
+    /// token exists.
     #[serde(default)]
     pub addresses: Vec<ApiAddress>,
 }
 
-/// An API token in a list.
+/// An API token, as shown in lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApiToken {
-    /// What it is for.
+    /// The token's role and scope.
     pub grant: ApiGrant,
-    /// When a request last came with it.
+    /// When a request last used the token.
     pub last_used: Option<Timestamp>,
-    /// The line for `roost context add`, only in the answer that creates the token.
+    /// The connection link for `roost context add`. Present only in the response that creates the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
 }
 
-/// All that a client needs, in one word: `roost://<token>@<address>,<address>/<fingerprint>`. It has no `Debug`, because it is secret.
+/// A connection link with everything that a client needs: `roost://<token>@<address>,<address>/<fingerprint>`. It does not
+/// implement `Debug`, because it contains the token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Link {
     /// The bearer token.
     pub token: String,
     /// Addresses of the manager, the preferred one first.
     pub addresses: Vec<ApiAddress>,
-    /// SHA-256 of the authority's certificate, hex.
+    /// The SHA-256 fingerprint of the cluster's CA certificate, in hex.
     pub authority: String,
 }
 
 impl Link {
-    /// The addresses with commas between them.
+    /// Returns the addresses, separated by commas.
     pub fn address_list(&self) -> String {
         self.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
     }
 
-    /// The whole line, with the token in it.
+    /// Returns the full link, including the secret token.
     pub fn reveal(&self) -> String {
         format!("{SCHEME}{}@{}/{}", self.token, self.address_list(), self.authority)
     }
@@ -175,7 +177,8 @@ impl Link {
 
 impl FromStr for Link {
     type Err = Error;
-    /// Skips white space, because mail programs break long lines. No error quotes the text.
+    /// Parses a link. White space is skipped, because mail programs break long lines. Errors never quote the input, which
+    /// contains a token.
     fn from_str(text: &str) -> Result<Self> {
         let text: String = text.split_whitespace().collect();
         let rest = text.strip_prefix(SCHEME).ok_or_else(|| {

@@ -1,25 +1,25 @@
-//! Events: what happened, for people (`roost events`). Never an input to a decision.
+//! Events, as shown by `roost events`. They are informational, and no decision depends on them.
 
 use crate::{primitives::quantity::Timestamp, resource::Kind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One thing that happened.
+/// One entry in the cluster's event log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
-    /// Number of the event since the cluster was made, from 1.
+    /// The event's position in the cluster's event log, counted from 1.
     pub sequence: u64,
-    /// When.
+    /// When the event happened.
     pub at: Timestamp,
-    /// To what kind of thing.
+    /// The kind of object that the event is about.
     pub noun: ObjectKind,
-    /// To which one: `s2`, `web`, `web/3`.
+    /// The name of the object, such as `s2`, `web` or `web/3`.
     pub name: String,
-    /// What, in words: `lost: no sign for 1.8 s`.
+    /// A description of what happened, such as `lost: no sign for 1.8 s`.
     pub message: String,
 }
 
-/// Kinds of things events are about.
+/// The kind of object that an event is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Noun")]
@@ -36,20 +36,20 @@ pub enum ObjectKind {
     Image,
     /// A volume.
     Volume,
-    /// Something in the list of [`crate::noun`].
+    /// One of the resource kinds in [`crate::noun`].
     #[serde(untagged)]
     Other(Kind),
 }
 
 impl ObjectKind {
-    /// All of them.
+    /// Returns every object kind.
     pub fn all() -> impl Iterator<Item = Self> {
         [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
             .into_iter()
             .chain(Kind::ALL.iter().copied().map(Self::Other))
     }
 
-    /// As people read and type it.
+    /// Returns the name that users see and type.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",

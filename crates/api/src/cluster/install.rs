@@ -1,29 +1,29 @@
-//! What a client needs to know to install Roost on a new server.
+//! The information that a client needs to install Roost on a new server.
 
 use crate::{Bytes, Timestamp, resource::NetworkType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// GET: the [`Installer`].
+/// The API path that returns the [`Installer`] (GET).
 pub const INSTALLER: &str = "/v1/installer";
-/// GET: the manager's own binary. A caller without credentials sends [`SECRET_HEADER`].
+/// The API path that returns the manager's own binary (GET). A caller without credentials sends [`SECRET_HEADER`].
 pub const BINARY: &str = "/v1/join/binary";
-/// Carries the secret of a join token. A download does not use the token up.
+/// The header that carries a join token's secret. A download does not consume the token.
 pub const SECRET_HEADER: &str = "roost-join-secret";
 
-/// The cluster, as a new server has to match it.
+/// The properties of the cluster that a new server must match.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Installer {
     /// The manager's version.
     pub version: String,
     /// The manager's binary.
     pub binary: Executable,
-    /// Where servers reach the manager.
+    /// The address at which servers reach the manager.
     pub manager: SocketAddr,
-    /// The certificate of the cluster's authority, PEM.
+    /// The cluster's CA certificate in PEM format.
     pub authority: String,
-    /// The addresses of all containers.
+    /// The address range of all containers.
     pub range: ipnet::Ipv4Net,
     /// The type of the default network.
     pub network: NetworkType,

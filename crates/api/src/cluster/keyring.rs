@@ -1,4 +1,4 @@
-//! The key ring: which keys the cluster's secrets are encrypted with. The store names the keys and never holds them in plain form.
+//! The key ring: the keys that encrypt the cluster's secrets. The store holds key ids, and never an unencrypted key.
 
 use crate::primitives::quantity::Timestamp;
 use schemars::JsonSchema;
@@ -7,30 +7,30 @@ use serde::{Deserialize, Serialize};
 /// The stored state of the key ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keyring {
-    /// Ids of the keys, oldest first. The last one encrypts. The others stay until a rotation has finished.
+    /// The key ids, oldest first. The last key encrypts new values. The others are kept until a rotation finishes.
     pub keys: Vec<String>,
-    /// When the last one was made.
+    /// When the newest key was created.
     pub created: Timestamp,
-    /// A rotation that has not made its key yet.
+    /// A requested rotation whose new key has not been created yet.
     pub requested: Option<Request>,
     /// The keys, wrapped for the recovery passphrase.
     pub recovery: Option<Recovery>,
 }
 
 impl Keyring {
-    /// Whether a rotation is under way.
+    /// Whether a rotation is in progress.
     pub const fn is_rotating(&self) -> bool {
         self.requested.is_some() || self.keys.len() > 1
     }
 }
 
-/// What kind of rotation was asked for.
+/// The kind of key rotation that was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// It waits while the manager lacks a key.
+    /// A normal rotation, which waits while the manager lacks a key.
     Rotate,
-    /// It gives up the keys that the manager lacks.
+    /// A forced rotation, which abandons the keys that the manager lacks.
     Force,
 }
 
@@ -39,9 +39,9 @@ pub enum Request {
 pub struct Recovery {
     /// Salt of the passphrase.
     pub salt: String,
-    /// The public key that follows from the passphrase.
+    /// The public key derived from the passphrase.
     pub recipient: String,
-    /// The public key that was used once, for `wrapped`.
+    /// The ephemeral public key that was used to encrypt `wrapped`.
     pub sender: String,
     /// The encrypted keys.
     pub wrapped: String,
@@ -50,21 +50,21 @@ pub struct Recovery {
 /// The state of the keys that secrets are encrypted with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyringView {
-    /// Ids of the keys, oldest first. The last one encrypts.
+    /// The key ids, oldest first. The last key encrypts new values.
     pub keys: Vec<String>,
-    /// When the last one was made.
+    /// When the newest key was created.
     pub created: Timestamp,
-    /// A rotation is under way.
+    /// Whether a rotation is in progress.
     pub rotating: bool,
-    /// A recovery passphrase is set.
+    /// Whether a recovery passphrase is set.
     pub recovery: bool,
-    /// The manager lacks a key. It can neither read nor store secrets until the key is recovered.
+    /// Whether the manager lacks a key. It can then neither read nor store secrets until the key is recovered.
     pub locked: bool,
-    /// Stored records with encrypted values.
+    /// The number of stored records with encrypted values.
     pub records: usize,
-    /// Those of them that a rotation has not reached yet.
+    /// The number of records that a rotation has not re-encrypted yet.
     pub pending: usize,
-    /// Records with a value that none of the manager's keys opens.
+    /// The records with a value that none of the manager's keys can decrypt.
     pub unreadable: Vec<String>,
 }
 
@@ -72,6 +72,6 @@ pub struct KeyringView {
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Passphrase {
-    /// At least 12 characters.
+    /// The passphrase, at least 12 characters long.
     pub passphrase: String,
 }

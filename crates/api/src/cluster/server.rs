@@ -1,4 +1,4 @@
-//! Servers as the cluster records them.
+//! The cluster's records of its servers.
 
 use crate::{
     network::{mesh::Member, wireguard::PublicKey},
@@ -17,70 +17,70 @@ use std::{
 /// A server with this label set to `false` is behind a firewall, which the manager cannot detect as it detects NAT.
 pub const INBOUND_LABEL: &str = "roost.inbound";
 
-/// A server that joined. Written by the API (at join, and by `server set`).
+/// A server that has joined the cluster. The API writes this record at the join and for `server set`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerSpec {
-    /// Unique.
+    /// The server's unique name.
     pub name: Name,
-    /// Number of the server in the cluster, from 1, never used again: gives the link addresses and marks.
+    /// The server's number, starting at 1 and never reused. Link addresses and packet marks are derived from it.
     pub number: u16,
-    /// Address other servers reach it at.
+    /// The address at which other servers reach this one.
     pub address: IpAddr,
-    /// Its containers' addresses; the first host address is the bridge's and the DNS server's.
+    /// The subnet of the server's containers. Its first host address belongs to the bridge and the DNS server.
     pub subnet: ipnet::Ipv4Net,
-    /// Also runs the control plane.
+    /// Whether the server also runs the control plane.
     pub manager: bool,
-    /// New instances go elsewhere and those here are moved away.
+    /// Whether the server is being drained: it gets no new instances, and its instances are moved away.
     #[serde(default)]
     pub draining: bool,
-    /// For constraints.
+    /// Labels for placement constraints.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// SHA-256 of its certificate's public key, hex. Only this key may speak as the server.
+    /// The SHA-256 of the public key in the server's certificate, in hex. Only this key authenticates as the server.
     pub key_fingerprint: String,
-    /// What it has, as it said when it last came.
+    /// The server's hardware and software, as its agent last reported them.
     pub facts: ServerFacts,
-    /// When it joined.
+    /// The time at which the server joined.
     pub joined: Timestamp,
-    /// The rotation of its WireGuard key, and whether it is behind NAT.
+    /// The state of the server's WireGuard key rotation, and whether it is behind NAT.
     #[serde(default)]
     pub mesh: Member,
 }
 
 impl ServerSpec {
-    /// The address of its own interface on the underlay.
+    /// Returns the address of the server's own underlay interface, which differs from `address` behind NAT.
     pub fn local_address(&self) -> IpAddr {
         self.mesh.nat.and_then(|nat| nat.inside).unwrap_or(self.address)
     }
 
-    /// Whether others can connect to it. If not, its agent opens every connection.
+    /// Whether other servers can connect to this one. If not, its agent opens every connection.
     pub fn accepts_inbound(&self) -> bool {
         self.manager || self.mesh.nat.is_none() && self.labels.get(INBOUND_LABEL).is_none_or(|value| value != "false")
     }
 
-    /// The address at which its kernel answers the manager while its agent is silent, if there is one.
+    /// Returns the address, if any, at which the manager can probe the server's kernel while its agent is unresponsive.
     pub fn probe_address(&self) -> Option<IpAddr> {
         if self.accepts_inbound() { Some(self.address) } else { self.mesh.nat?.tunnel }
     }
 
-    /// Since when it has its WireGuard key.
+    /// Returns the time at which the server's current WireGuard key was created.
     pub fn key_created_at(&self) -> Timestamp {
         self.mesh.rotated.unwrap_or(self.joined)
     }
 
-    /// The bridge's address: gateway and DNS server of its containers.
+    /// Returns the bridge's address, which is the gateway and DNS server of the server's containers.
     pub fn gateway(&self) -> Ipv4Addr {
         let base = u32::from(self.subnet.network());
         Ipv4Addr::from(base + 1)
     }
 }
 
-/// What a server has. Read by its agent.
+/// A server's hardware and software, as detected by its agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerFacts {
-    /// Processor time that may be reserved.
+    /// The CPU capacity that is available for reservations.
     pub cpu: Cpu,
-    /// Memory that may be reserved.
+    /// The memory that is available for reservations.
     pub memory: Bytes,
     /// Machine type, as in `uname -m`.
     pub arch: String,
@@ -92,27 +92,27 @@ pub struct ServerFacts {
     pub cgroups: String,
     /// Version of Roost.
     pub version: String,
-    /// Things this kernel can do: `overlay`, `vxlan`, `nftables`, `wireguard`, `lxc`.
+    /// The supported features: `overlay`, `vxlan`, `nftables`, `wireguard`, `lxc`.
     pub features: Vec<String>,
-    /// The IPv4 subnets of its own interfaces, which no network of containers may overlap.
+    /// The IPv4 subnets of the server's own interfaces, which no container network may overlap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subnets: Vec<ipnet::Ipv4Net>,
-    /// What others know it by on encrypted links, as `wg` prints it. The private half never leaves the server.
+    /// The server's WireGuard public key, as `wg` prints it. The private key never leaves the server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub wireguard: Option<PublicKey>,
 }
 
-/// Whether a server is there. Decided by the control plane from heartbeats.
+/// Whether a server is up. The control plane determines this from heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Liveness {
-    /// The control plane has just started and has not heard of it yet. Nothing is decided about it.
+    /// The control plane has just started and has had no heartbeat from the server yet. It makes no decisions about the server.
     Unknown,
-    /// Heartbeats arrive.
+    /// The server's heartbeats are arriving.
     Alive,
-    /// The agent is silent but its machine answers: containers live on, nothing is replaced for a while.
+    /// The agent is unresponsive but the machine responds. Its containers keep running and are not replaced for a while.
     AgentAway,
-    /// Silent: its instances are replaced.
+    /// The server is unresponsive, and its instances are replaced.
     Lost,
 }

@@ -1,4 +1,5 @@
-//! All nouns at one revision. Cheap to clone; decisions are functions of it.
+//! The cluster state: all stored objects at one revision, with the latest reports. It is cheap to clone, and decisions are pure
+//! functions of it.
 
 use crate::{
     assignment::{ProjectedContent, Route},
@@ -19,109 +20,110 @@ use crate::{
 use imbl::{OrdMap, OrdSet};
 use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
 
-/// So many departed instances are remembered: more than are made before the oldest of them are not asked about any more.
+/// The maximum number of departed instances to remember. It is large enough that the oldest entry is no longer queried when it is
+/// dropped.
 pub const MAX_DEPARTED: usize = 4_096;
 
-/// The cluster as the control plane knows it, at one revision of the store, with the latest reports beside it.
+/// The control plane's view of the cluster: the store's contents at one revision, and the latest reports.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterState {
-    /// Revision of the store that specs and plans are from.
+    /// The store revision at which the specs and plans were read.
     pub revision: u64,
     /// The next free instance id.
     pub next_instance: u64,
-    /// The cluster itself. None before the first start.
+    /// The cluster-wide settings. `None` before the first start.
     pub cluster: Option<Arc<ClusterSpec>>,
-    /// Servers.
     pub servers: OrdMap<Name, Arc<ServerSpec>>,
-    /// Jobs.
     pub jobs: OrdMap<Name, Arc<JobSpec>>,
-    /// Lone containers.
+    /// Standalone containers, which belong to no job.
     pub containers: OrdMap<Name, Arc<ContainerSpec>>,
-    /// Jobs' plans. May outlive the job while its instances are being removed.
+    /// The plan of each job. A plan may outlive its job while the instances are being removed.
     pub job_plans: OrdMap<Name, Arc<JobPlan>>,
-    /// Containers' plans. May outlive the container while it is being removed.
+    /// The plan of each container. A plan may outlive its container while that is being removed.
     pub container_plans: OrdMap<Name, Arc<ContainerPlan>>,
-    /// Where deleted jobs have left data.
+    /// The locations of data that deleted jobs left behind.
     pub deleted_jobs: OrdMap<Name, Arc<DeletedJob>>,
     /// Images by normalised name.
     pub images: OrdMap<String, Arc<ImageRecord>>,
-    /// Apps of the store that were got.
+    /// The installed catalogue apps.
     pub apps: OrdMap<Name, Arc<AppRecord>>,
     /// Volumes that have a record.
     pub volumes: OrdMap<String, Arc<Volume>>,
-    /// Moves and copies of containers that are under way, by id.
+    /// Container moves and copies in progress, by id.
     pub transfers: OrdMap<String, Arc<Transfer>>,
-    /// Everything that is in the list of [`crate::noun`].
+    /// The records of all resource kinds that [`crate::noun`] lists.
     pub records: Records,
-    /// Containers and jobs that records come to: they are in `containers` and `jobs` as well, stored nowhere, and change with whose they are.
+    /// The owning resource of each container and job that a resource expands to. These also appear in `containers` and `jobs`,
+    /// but they are never stored and change with their owner.
     pub owners: OrdMap<Name, (Kind, Name)>,
-    /// Texts that records come to, for [`crate::spec::Source::Rendered`].
+    /// The files that resources expand to, for [`crate::spec::Source::Rendered`].
     pub rendered: OrdMap<String, ProjectedContent>,
-    /// Ports that records come to, which the kernel forwards without a container.
+    /// The port forwards that resources expand to. The kernel handles them without a container.
     pub forwards: OrdMap<Name, Forward>,
     /// Certificates that were ordered from a CA, by host name.
     pub issued: OrdMap<String, Arc<Issued>>,
-    /// Which keys secrets are encrypted with.
+    /// The ids of the keys that encrypt secrets.
     pub keyring: Arc<Keyring>,
-    /// Soft state: healthy instances that were registered with service discovery, of the services that backends name.
+    /// Soft state: the healthy instances that are registered with service discovery, for each service that a backend refers to.
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
-    /// Soft state: whether each server is there.
+    /// Soft state: whether each server is up.
     pub liveness: OrdMap<Name, Liveness>,
-    /// Soft state: servers that were lost and have not reported since that they run nothing but what is planned for them.
+    /// Soft state: servers that were lost and may still run unplanned instances. A server is removed once its report has only
+    /// planned ones.
     pub strays: OrdSet<Name>,
-    /// Soft state: instances that their server has named and names no longer; the youngest [`DEPARTED_MAX`].
+    /// Soft state: instances that have disappeared from their server's report. Only the newest [`MAX_DEPARTED`] are kept.
     pub departed: OrdSet<InstanceId>,
     /// Soft state: draining instances that balancers, names, routes and discovery no longer send requests to.
     pub withdrawn: OrdSet<InstanceId>,
 }
 
-/// A port of some servers, and where their kernels forward it.
+/// A port that the kernel forwards to backends, on some or all servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
-    /// The servers. Empty: all.
+    /// The servers that forward the port. If empty, all do.
     pub servers: Vec<Name>,
     /// The port and its backends.
     pub route: Route,
 }
 
 impl Forward {
-    /// Whether a server has this port.
+    /// Whether this server forwards the port.
     pub fn is_on(&self, server: &Name) -> bool {
         self.servers.is_empty() || self.servers.contains(server)
     }
 }
 
 impl ClusterState {
-    /// Whether a server is there.
+    /// Returns a server's liveness, which is `Unknown` if none is recorded.
     pub fn liveness(&self, server: &Name) -> Liveness {
         self.liveness.get(server).copied().unwrap_or(Liveness::Unknown)
     }
 
-    /// What the agent says about a placed instance. None: it has not been heard of on its server.
+    /// Returns the agent's report on a placed instance, or `None` if its server has not reported it.
     pub fn report_of(&self, placement: &Placement) -> Option<&InstanceReport> {
         self.instance_report(&placement.server, placement.id)
     }
 
-    /// What a server says about an instance.
+    /// Returns a server's report on one instance.
     pub fn instance_report(&self, server: &Name, id: InstanceId) -> Option<&InstanceReport> {
         self.reports.get(server)?.instances.get(&id)
     }
 
-    /// Does this instance answer, on a server that is there?
+    /// Whether the instance is ready and its server is not lost.
     pub fn is_ready(&self, placement: &Placement) -> bool {
         self.liveness(&placement.server) != Liveness::Lost && self.report_of(placement).is_some_and(InstanceReport::is_ready)
     }
 
-    /// Does a server run something that is not planned for it, as far as it has said?
+    /// Whether the server's latest report has an instance that is not planned for it. Also true if there is no report.
     pub fn has_stray_instances(&self, server: &Name) -> bool {
         let Some(report) = self.reports.get(server) else { return true };
         let planned: BTreeSet<_> = self.placements().filter(|(_, p)| p.server == *server).map(|(_, p)| p.id).collect();
         report.instances.keys().any(|id| !planned.contains(id))
     }
 
-    /// Takes in what a server says. Gives back what it said before.
+    /// Stores a server's report, updates `departed` and `strays`, and returns the previous report.
     pub fn record_report(&mut self, report: Arc<Report>) -> Option<Arc<Report>> {
         let server = report.server.clone();
         let previous = self.reports.insert(server.clone(), Arc::clone(&report));
@@ -137,7 +139,7 @@ impl ClusterState {
         previous
     }
 
-    /// Every placement of the plan, jobs first.
+    /// Returns every placement in the plan, with those of jobs first.
     pub fn placements(&self) -> impl Iterator<Item = (Owner<'_>, &Placement)> {
         let jobs = self.job_plans.iter().flat_map(|(name, plan)| plan.placements.iter().map(move |p| (Owner::Job(name), p)));
         let lone = self.container_plans.iter();

@@ -4,15 +4,16 @@
 
 use crate::{primitives::name::Name, resource::Kind};
 
-/// [`crate::spec::ClusterSpec`]; its existence is what "there is a cluster" means.
+/// The key of the [`crate::spec::ClusterSpec`]. A cluster exists exactly when this key does.
 pub const CLUSTER: &str = "cluster";
-/// `u32`: the [`crate::FORMAT_VERSION`] this store was written by.
+/// The key of the [`crate::FORMAT_VERSION`] that wrote this store (`u32`).
 pub const FORMAT: &str = "format";
-/// `u64`: the next [`crate::InstanceId`]. Guarded by every commit that makes placements.
+/// The key of the next [`crate::InstanceId`] (`u64`). Every commit that creates placements is conditional on it.
 pub const NEXT_INSTANCE: &str = "next/instance";
-/// `u16`: the next server number.
+/// The key of the next server number (`u16`).
 pub const NEXT_SERVER: &str = "next/server";
-/// `Leader`: who may commit plans. Its revision guards every commit of the leader (fencing).
+/// The key of the `Leader` record, which names the manager that may commit plans. Every commit by the leader is conditional on
+/// this key's revision (fencing).
 pub const LEADER: &str = "leader";
 /// [`crate::server::ServerSpec`] by name.
 pub const SERVERS: &str = "server/";
@@ -32,11 +33,11 @@ pub const IMAGES: &str = "image/";
 pub const APPS: &str = "app/";
 /// [`crate::volume::Volume`] by name.
 pub const VOLUMES: &str = "volume/";
-/// Written with every renewal of a server's volume leases, by server. Only its revision counts.
+/// One key per server, written whenever its volume leases are renewed. Only the key's revision is used.
 pub const RENEWALS: &str = "renewal/";
 /// [`crate::volume::request::ContainerSchedule`] by container.
 pub const SCHEDULES: &str = "schedule/";
-/// [`crate::transfer::Transfer`] by id: the transfers under way.
+/// [`crate::transfer::Transfer`] by id: the transfers in progress.
 pub const TRANSFERS: &str = "transfer/open/";
 /// [`crate::transfer::TransferView`] by id: the last transfers that have ended.
 pub const ENDED_TRANSFERS: &str = "transfer/ended/";
@@ -44,11 +45,11 @@ pub const ENDED_TRANSFERS: &str = "transfer/ended/";
 pub const RESOURCES: &str = "noun/";
 /// [`crate::noun::https::Issued`] by host name.
 pub const ISSUED: &str = "acme/issued/";
-/// How far the events have been sent to each webhook, by name.
+/// The event delivery position of each webhook, by name.
 pub const WEBHOOKS: &str = "webhook/";
-/// [`crate::keyring::Keyring`].
+/// The key of the [`crate::keyring::Keyring`].
 pub const KEYRING: &str = "keyring";
-/// Sealed credentials of ACME accounts, by a digest of directory and e-mail address.
+/// Encrypted credentials of ACME accounts, by a digest of the directory URL and e-mail address.
 pub const ACME_ACCOUNTS: &str = "acme/account/";
 /// Join tokens by the SHA-256 of their secret.
 pub const TOKENS: &str = "token/";
@@ -56,21 +57,21 @@ pub const TOKENS: &str = "token/";
 pub const API_TOKENS: &str = "access/token/";
 /// [`crate::registry::ManifestRecord`] by `repository@digest`.
 pub const REGISTRY_MANIFESTS: &str = "registry/manifest/";
-/// Tokens of the registry by the SHA-256 of their text.
+/// Registry tokens by the SHA-256 of their text.
 pub const REGISTRY_TOKENS: &str = "registry/token/";
-/// [`crate::registry::RegistrySettings`].
+/// The key of the [`crate::registry::RegistrySettings`].
 pub const REGISTRY_SETTINGS: &str = "registry/settings";
-/// `discovery::Change` by what it is about: what was registered with service discovery, keys, sessions.
+/// `discovery::Change` by subject: the registrations, keys and sessions of service discovery.
 pub const DISCOVERY: &str = "discovery/";
-/// The cluster's certificate authority: certificate and key, sealed in the manager's state directory.
+/// The key of the cluster's certificate authority. Its certificate and private key are sealed in the manager's state directory.
 pub const AUTHORITY: &str = "authority";
 
-/// The key of a named thing below a prefix.
+/// Returns the store key of the named object under `prefix`.
 pub fn for_name(prefix: &str, name: &Name) -> String {
     format!("{prefix}{name}")
 }
 
-/// The key of a noun.
+/// Returns the store key of a resource.
 pub fn for_resource(kind: Kind, name: &Name) -> String {
     format!("{RESOURCES}{}/{name}", kind.as_str())
 }

@@ -8,7 +8,7 @@ use crate::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Move or copy a container.
+/// A request to move or copy a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TransferRequest {
@@ -19,28 +19,28 @@ pub struct TransferRequest {
     /// Remove the source once the container runs on the target.
     #[serde(rename = "move")]
     pub moves: bool,
-    /// Start it on the target. A running container that is moved is always started.
+    /// Starts the container on the target. A running container that is moved is always started.
     pub start: bool,
-    /// Accept that bind mounts show the target's own files.
+    /// Accepts that bind mounts are not copied, and show the target server's own files.
     pub skip_binds: bool,
-    /// Most bytes of files per second. The last round is not limited.
+    /// The bandwidth limit for files, in bytes per second. The last copy round is not limited.
     pub bandwidth: Option<Bytes>,
-    /// How long the source may take to stop. Default: the container's own time.
+    /// The grace period for stopping the source. Default: the container's own.
     pub grace: Option<Span>,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     pub dry_run: bool,
 }
 
-/// The answer to a request for a transfer.
+/// The response to a transfer request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferAccepted {
-    /// The transfer. Absent when there is nothing to do.
+    /// The transfer's id. It is absent if there is nothing to do.
     pub id: Option<InstanceId>,
-    /// What it does, then what will be different on the target.
+    /// A description of the transfer, followed by what will be different on the target.
     pub summary: Vec<String>,
 }
 
-/// Where a transfer stands.
+/// The phase of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferState {
@@ -50,20 +50,20 @@ pub enum TransferState {
     Stopping,
     /// The container starts on the target. The source is kept.
     Starting,
-    /// It has succeeded. The source of a move is being removed.
+    /// The transfer has succeeded, and the source of a move is being removed.
     Cleaning,
-    /// It has failed. The container on the target is being stopped.
+    /// The transfer has failed, and the container on the target is being stopped.
     Undoing,
-    /// It has failed. The source is back, and the files on the target are being removed.
+    /// The transfer has failed. The source is restored, and the files on the target are being removed.
     Discarding,
-    /// It has succeeded.
+    /// The transfer has succeeded.
     Done,
-    /// It has failed or was cancelled, and is undone.
+    /// The transfer failed or was cancelled, and has been undone.
     Failed,
 }
 
 impl TransferState {
-    /// As people read it.
+    /// Returns the state's display name.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Copying => "copying",
@@ -78,14 +78,14 @@ impl TransferState {
     }
 }
 
-/// How far the copying of files is.
+/// The progress of a transfer's file copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferProgress {
-    /// The round, from 1. It is 0 while the image is fetched and the target lists what it has.
+    /// The current copy round, starting at 1. It is 0 while the image is fetched and the target lists its existing files.
     pub round: u32,
     /// Bytes that were compared in this round.
     pub done: Bytes,
-    /// Bytes of all files.
+    /// The total size of all files.
     pub total: Bytes,
     /// Bytes that were sent since the last interruption, without the image.
     pub sent: Bytes,
@@ -94,7 +94,7 @@ pub struct TransferProgress {
 /// A move or a copy of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferView {
-    /// Also the id of the instance on the target.
+    /// The transfer's id, which is also the id of the instance on the target.
     pub id: InstanceId,
     /// The source container.
     pub container: Name,
@@ -107,56 +107,56 @@ pub struct TransferView {
     /// Whether the source is removed.
     #[serde(rename = "move")]
     pub moves: bool,
-    /// Where it stands.
+    /// The current phase.
     pub state: TransferState,
-    /// When it began.
+    /// The time at which the transfer started.
     pub started: Timestamp,
-    /// How far the files are.
+    /// The progress of the file copy.
     pub progress: TransferProgress,
-    /// How often it was interrupted.
+    /// The number of times that the transfer was interrupted.
     pub interruptions: u32,
     /// How long a running container was down: from the order to stop until it was healthy on the target.
     pub down: Option<Span>,
-    /// A server of the transfer that does not answer.
+    /// The source or target server, if the transfer is waiting for it to respond.
     pub waiting_for: Option<Name>,
-    /// Why it failed.
+    /// The error, if the transfer failed.
     pub error: Option<Error>,
 }
 
-/// What a container does.
+/// Whether a container is stopped, running or healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Activity {
-    /// It does not run.
+    /// The container is not running.
     Stopped,
-    /// It runs or tries to, and is not healthy.
+    /// The container is running or starting, but is not healthy.
     Running,
-    /// It runs and is healthy.
+    /// The container is running and healthy.
     Serving,
 }
 
-/// A transfer under way, with all that a new manager needs to finish or undo it.
+/// The stored record of a transfer in progress, with everything that a new manager needs to finish or undo it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// What people see.
+    /// The part that is shown to users.
     pub view: TransferView,
-    /// What was asked for.
+    /// The original request.
     pub request: TransferRequest,
-    /// The source as an undo restores it.
+    /// The source container's spec, which an undo restores.
     pub source: ContainerSpec,
     /// The source's instance.
     pub placement: Placement,
     /// The container on the target.
     pub target: ContainerSpec,
-    /// What the source of a move did when it was stopped. The target must do as well.
+    /// The state of a move's source when it was stopped. The target must reach at least the same state.
     pub activity: Activity,
     /// An instance that is in no plan and still has its address: the source after the switch, or the target after an undo.
     pub parked: Option<Placement>,
-    /// Since when a container that ran is down.
+    /// The time at which the running source was stopped.
     pub stopped: Option<Timestamp>,
-    /// When the target was seen to run.
+    /// The time at which the target was first seen running.
     pub up: Option<Timestamp>,
-    /// Its volumes that both servers reach. They are not copied.
+    /// The container's volumes that both servers can access. They are not copied.
     #[serde(default)]
     pub shared: Vec<String>,
 }
@@ -168,12 +168,12 @@ impl Transfer {
         !is_decided && (self.view.container.as_str() == name || self.view.name.as_str() == name)
     }
 
-    /// The files on the source.
+    /// Returns the description of the files on the source server.
     pub fn source_files(&self) -> InstanceFiles {
         self.files(self.placement.id, &self.source)
     }
 
-    /// The files on the target.
+    /// Returns the description of the files on the target server.
     pub fn target_files(&self) -> InstanceFiles {
         self.files(self.view.id, &self.target)
     }
@@ -190,15 +190,16 @@ impl Transfer {
     }
 }
 
-/// To an agent: its side of a transfer.
+/// Describes to an agent its side of a transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceFiles {
     /// The instance on this server.
     pub id: InstanceId,
-    /// Its containers.
+    /// The name and kind of each of the instance's containers.
     pub containers: Vec<(Name, ContainerKind)>,
-    /// The names of its volumes on this server, by their names on the source.
+    /// Maps each volume's name on the source to its name on this server.
     pub volumes: std::collections::BTreeMap<String, String>,
-    /// A move takes the logs along, and its last round waits until the source is stopped. A copy freezes the source for that round.
+    /// Whether this is a move. A move includes the logs, and its last round waits until the source has stopped. A copy freezes
+    /// the source for that round.
     pub moves: bool,
 }

@@ -1,4 +1,4 @@
-//! The one error that crosses crate and process boundaries on its way to a person.
+//! The user-facing error type, which crosses crate and process boundaries.
 
 pub mod suggest;
 
@@ -6,13 +6,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Shorthand used throughout the house.
+/// The result type used throughout the workspace.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Most characters of a sentence; longer ones, which quote long words, lose their middle.
+/// The maximum length of a message in characters. Longer messages, which quote long input, are shortened in the middle.
 const MAX_MESSAGE_CHARS: usize = 600;
 
-/// A sentence that quotes somebody else's text: [`printable`], and without its middle if it is too long.
+/// Makes a message that quotes untrusted text safe to display: applies [`printable`], and removes the middle if it is too long.
 pub fn sanitise_message(text: impl Into<String>) -> String {
     let sentence = printable(text);
     let length = sentence.chars().count();
@@ -24,8 +24,7 @@ pub fn sanitise_message(text: impl Into<String>) -> String {
     head.chain(['…']).chain(tail).collect()
 }
 
-/// Text that is shown to a person and quotes somebody else's: what a terminal would act on, and what would begin another line,
-/// is written as an escape, as in `\u{1b}`.
+/// Escapes control characters, as in `\u{1b}`, so that untrusted text cannot control the terminal or start a new line.
 pub fn printable(text: impl Into<String>) -> String {
     let text = text.into();
     if !text.contains(char::is_control) {
@@ -38,27 +37,27 @@ pub fn printable(text: impl Into<String>) -> String {
     shown
 }
 
-/// What kind of "no" this is. Each kind has one exit code and one HTTP status, and both are part of the contract.
+/// The category of an error. Each kind has one exit code and one HTTP status, and both are a stable interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// It was tried and failed.
+    /// The operation was attempted and failed.
     Failed,
-    /// The request itself is wrong: bad syntax, a bad value, an impossible combination.
+    /// The request is invalid: bad syntax, a bad value or an impossible combination.
     Usage,
-    /// Something named does not exist.
+    /// The named object does not exist.
     NotFound,
-    /// It exists already, or changed meanwhile.
+    /// The object already exists, or was changed concurrently.
     Conflict,
-    /// Who asks may not.
+    /// Access is denied.
     NotAllowed,
-    /// Not placed, or not healthy in time.
+    /// The workload could not be placed, or did not become healthy in time.
     NotPlaced,
-    /// A change failed and was taken back.
+    /// A change failed and was rolled back.
     RolledBack,
-    /// The control plane, or the server asked for, does not answer.
+    /// The control plane or the requested server is not responding.
     Unreachable,
-    /// Whoever asked waits no longer (Ctrl-C); what was asked for goes on.
+    /// The user stopped waiting (Ctrl-C). The requested operation continues.
     Interrupted,
 }
 
@@ -74,7 +73,7 @@ impl Kind {
             Self::NotPlaced => 6,
             Self::RolledBack => 7,
             Self::Unreachable => 8,
-            // As a shell says it of a program that SIGINT ended.
+            // The code that a shell reports for a program killed by SIGINT.
             Self::Interrupted => 130,
         }
     }
@@ -94,71 +93,70 @@ impl Kind {
     }
 }
 
-/// What a program may want to handle by itself, within a [`Kind`]. Sentences change; these names do not.
+/// A machine-readable cause that refines a [`Kind`]. Messages may change, but these names are stable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
-    /// The image is not in the cluster. Pull it, and ask again.
+    /// The image is not in the cluster. Pull it and retry.
     NoImage,
     /// The path does not exist in the container.
     NoFile,
     /// The path in the container is not a directory.
     NotDirectory,
-    /// A pull failed for a reason that may pass, such as a registry that is overloaded or restarting. Try again later.
+    /// A pull failed for a temporary reason, such as a registry that is overloaded or restarting. Retry later.
     Temporary,
-    /// One that a later version has added.
+    /// A reason added by a later version.
     #[serde(other)]
     Unknown,
 }
 
-/// An error for a person: a kind, one sentence, details in words, and what to do next.
+/// A user-facing error: a kind, a one-sentence message, details and a hint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Error {
-    /// Decides exit code and HTTP status.
+    /// The category, which determines the exit code and HTTP status.
     pub kind: Kind,
-    /// One sentence, lower case, without a full stop: what was wrong, where, what would be right.
+    /// One lower-case sentence without a full stop. It states what was wrong, where, and what would be valid.
     pub message: String,
-    /// Further lines, each one fact: counts of reasons, causes, last log lines.
+    /// Additional lines with one fact each, such as causes, counts of reasons or the last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
-    /// The next thing to do, if there is one.
+    /// A suggestion for what to do next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// For programs, where the kind does not say enough.
+    /// A machine-readable cause, for cases where the kind is not specific enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
 }
 
 impl Error {
-    /// An error of this kind with this sentence.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), details: Vec::new(), hint: None, reason: None }
     }
-    /// It was tried and failed.
+    /// Creates an error for an operation that was attempted and failed.
     pub fn failed(message: impl Into<String>) -> Self {
         Self::new(Kind::Failed, message)
     }
-    /// The request is wrong.
+    /// Creates an error for an invalid request.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Kind::Usage, message)
     }
-    /// Something named does not exist.
+    /// Creates an error for an object that does not exist.
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(Kind::NotFound, message)
     }
-    /// It exists already, or changed meanwhile.
+    /// Creates an error for an object that already exists or was changed concurrently.
     pub fn conflict(message: impl Into<String>) -> Self {
         Self::new(Kind::Conflict, message)
     }
-    /// Who asks may not.
+    /// Creates an access-denied error.
     pub fn not_allowed(message: impl Into<String>) -> Self {
         Self::new(Kind::NotAllowed, message)
     }
-    /// Nothing could be placed, or was not healthy in time.
+    /// Creates an error for a workload that could not be placed or did not become healthy in time.
     pub fn not_placed(message: impl Into<String>) -> Self {
         Self::new(Kind::NotPlaced, message)
     }
-    /// Somebody does not answer.
+    /// Creates an error for a manager or server that is not responding.
     pub fn unreachable(message: impl Into<String>) -> Self {
         Self::new(Kind::Unreachable, message)
     }
@@ -168,18 +166,18 @@ impl Error {
         self.details.push(line.into());
         self
     }
-    /// Says what to do next.
+    /// Sets the suggestion for what to do next.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
-    /// Names the reason for programs.
+    /// Sets the machine-readable reason.
     #[must_use]
     pub fn with_reason(self, reason: Reason) -> Self {
         Self { reason: Some(reason), ..self }
     }
-    /// Walks a source chain once, so that each cause becomes one detail line.
+    /// Creates an error with one detail line for each error in the `source` chain.
     pub fn from_chain(kind: Kind, message: impl Into<String>, source: &dyn std::error::Error) -> Self {
         let mut error = Self::new(kind, message).detail(source.to_string());
         let mut next = source.source();

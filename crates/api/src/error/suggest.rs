@@ -2,11 +2,11 @@
 
 use crate::Error;
 
-/// Most suggestions in one hint.
+/// The maximum number of suggestions in one hint.
 const SUGGESTIONS_MAX: usize = 5;
-/// Most existing names in a hint that has no suggestion.
+/// The maximum number of existing names to list in a hint that has no suggestion.
 const LISTED_MAX: usize = 10;
-/// Fewest characters that count as the beginning of a longer word.
+/// The minimum length of a word that is matched as a prefix of a longer one.
 const PREFIX_MIN: usize = 3;
 /// A word may contain one typing error for every this many characters.
 const CHARACTERS_PER_ERROR: usize = 3;
@@ -34,9 +34,9 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     near.min_by_key(|(errors, _)| *errors).map(|(_, known)| known)
 }
 
-/// The known words that are closest to `word`, if any is close enough to have been meant.
+/// Returns the known words that are closest to `word`, if any is a plausible correction.
 ///
-/// One typing error is allowed, or two in a word of eight characters or more. A word that begins with the other one comes after those.
+/// One typing error is allowed, or two in a word of eight characters or more. Prefix matches rank below those.
 pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     if word.len() > WORD_MAX {
         return Vec::new();
@@ -55,7 +55,7 @@ pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<
     ranked.into_iter().take_while(|(rank, _)| Some(*rank) == best).take(SUGGESTIONS_MAX).map(|(_, other)| other).collect()
 }
 
-/// The hint that offers these words. None if there are none.
+/// Returns a hint that suggests these words, or `None` if there are none.
 pub fn did_you_mean(words: &[&str]) -> Option<String> {
     (!words.is_empty()).then(|| format!("did you mean {}?", words.join(", ")))
 }

@@ -1,5 +1,5 @@
-//! What `roost build` sends: a tar archive whose first member says what is asked for; what follows below `context/` is the folder
-//! that files are copied from.
+//! The upload format of `roost build`: a tar archive whose first member is the build request. The remaining members, below
+//! `context/`, are the build context.
 
 use crate::{
     error::{Error, Result},
@@ -11,23 +11,24 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// Name of the first member.
+/// The name of the archive's first member, which holds the build request.
 pub const REQUEST_MEMBER: &str = "build.json";
-/// Members of the context begin so.
+/// The path prefix of the archive members that form the build context.
 pub const CONTEXT: &str = "context/";
-/// Most bytes of the first member: a file, secrets, and a line for each image of the cluster.
+/// The maximum size of the request member in bytes. It holds the build file, secrets and one entry for each image in the cluster.
 pub const MAX_REQUEST_MEMBER_BYTES: u64 = 32 << 20;
-/// What archives are made of (POSIX pax, ustar interchange format).
+/// The block size of a tar archive (POSIX pax, ustar interchange format).
 pub const BLOCK: usize = 512;
 
-/// What is to be built.
+/// A request to build an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BuildRequest {
     /// Name of the image.
     pub name: String,
-    /// Name of the file, which says its language: `Recipe` and `*.recipe` are recipes, all else is a Dockerfile.
+    /// The name of the build file, which selects its syntax: `Recipe` and `*.recipe` are recipes, and anything else is a
+    /// Dockerfile.
     pub file: String,
-    /// What is in it.
+    /// The content of the build file.
     pub text: String,
     /// The stage to build; the last when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,25 +36,25 @@ pub struct BuildRequest {
     /// Arguments of the build.
     #[serde(default)]
     pub build_args: BTreeMap<String, String>,
-    /// Labels of the image, beside those in the file.
+    /// Labels to add to those in the build file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Do every step again.
+    /// Run every step without using the cache.
     #[serde(default)]
     pub no_cache: bool,
-    /// What steps may read and nobody else: by name.
+    /// Secrets that only the build's steps can read, by name.
     #[serde(default)]
     pub secrets: BTreeMap<String, Secret>,
-    /// An app or a system; as the file says when absent.
+    /// Whether the image is for an app or a system container. Default: as the build file specifies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<ContainerKind>,
-    /// How its commands are run.
+    /// The settings for running the build's commands.
     #[serde(default, skip_serializing_if = "BuildRunOptions::is_default")]
     pub commands: BuildRunOptions,
-    /// Logins at registries that the build's images come from.
+    /// Credentials for the registries that the build pulls from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub logins: BTreeMap<String, Login>,
-    /// How registries are reached. The manager fills it in.
+    /// The cluster's registry settings. The manager fills them in.
     #[serde(default)]
     pub registries: RegistrySettings,
     /// Digests of the cluster's images by name. The manager fills it in.
@@ -61,20 +62,20 @@ pub struct BuildRequest {
     pub images: BTreeMap<String, String>,
 }
 
-/// What holds of every command of a build. None of it is part of the image.
+/// Settings that apply to every command of a build. They are not stored in the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Commands")]
 pub struct BuildRunOptions {
-    /// What each may use.
+    /// The resource limits of each command.
     pub limits: Limits,
-    /// What each may do beyond its own walls.
+    /// The privileges of each command.
     pub rights: Privileges,
-    /// How the kernel treats its programs.
+    /// The kernel settings of each command.
     pub tuning: Tuning,
-    /// Further lines of `/etc/hosts`.
+    /// Additional entries for `/etc/hosts`.
     pub hosts: Vec<HostEntry>,
-    /// The network of those that name none: `cluster` stands for a way out into the world.
+    /// The network mode of commands that do not specify one. `cluster` selects the build network, which has outbound access.
     pub network: NetworkMode,
 }
 
@@ -83,7 +84,7 @@ impl BuildRunOptions {
         *self == Self::default()
     }
 
-    /// What is wrong with it, a sentence each.
+    /// Returns all validation errors, one message each.
     pub fn validate(&self) -> Vec<String> {
         let names = DnsOptions { hosts: self.hosts.clone(), ..DnsOptions::default() };
         let own = [self.limits.validate(), self.rights.validate(), names.validate()];
@@ -94,7 +95,7 @@ impl BuildRunOptions {
     }
 }
 
-/// Bytes nobody is to see, in base64 (RFC 4648).
+/// A secret value in Base64 (RFC 4648). `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Secret(pub String);
@@ -105,12 +106,12 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Bytes that fill the last block of so much data.
+/// Returns the number of padding bytes that fill the last tar block of a member of this size.
 pub const fn padding(size: u64) -> u64 {
     size.wrapping_neg() % BLOCK as u64
 }
 
-/// The first member, whole: header, content (a [`BuildRequest`] as JSON), padding.
+/// Encodes the archive's first member: header, content (a [`BuildRequest`] as JSON) and padding.
 pub fn encode_request_member(content: &[u8]) -> Result<Vec<u8>> {
     let size = content.len() as u64;
     if size > MAX_REQUEST_MEMBER_BYTES {
@@ -124,7 +125,7 @@ pub fn encode_request_member(content: &[u8]) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Where fields of a header begin (POSIX, ustar).
+/// The offsets of the fields in a tar header (POSIX, ustar).
 mod field {
     pub const MODE: usize = 100;
     pub const SIZE: usize = 124;
@@ -151,7 +152,7 @@ fn header(size: u64) -> [u8; BLOCK] {
     block
 }
 
-/// Bytes of the first member, by its header.
+/// Checks the header of the archive's first member and returns the member's size in bytes.
 pub fn member_size(header: &[u8; BLOCK]) -> Result<u64> {
     let wrong = |why: &str| Error::usage(format!("what was sent is no build: {why}"));
     let name = header.split(|byte| *byte == 0).next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Images as the cluster knows them. The content itself is found by digest in each server's content store.
+//! The cluster's image records. Image content is stored by digest in each server's content store.
 
 pub mod build;
 mod platform;
@@ -16,62 +16,63 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A name that leads to a manifest. One per name and tag, in the cluster's store; written by the API.
+/// An image name that points to a manifest. The API writes one record per name and tag to the cluster's store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageRecord {
     /// Normalised reference, always with a tag: `web:latest`, `debian/bookworm:latest`, `127.0.0.1:5000/nginx:1.29`.
     pub name: String,
-    /// `sha256:…` of the manifest.
+    /// The manifest's digest, as `sha256:…`.
     pub digest: String,
-    /// Bytes of all its layers as stored.
+    /// The total stored size of the image's layers.
     pub size: Bytes,
-    /// What its configuration says, as far as admission and people need it.
+    /// The parts of the image configuration that admission and users need.
     pub config: ImageConfig,
-    /// When it came.
+    /// When the image was added to the cluster.
     pub created: Timestamp,
-    /// `sha256:…` of the index it was chosen from: what the name leads to for others. Absent when it was none.
+    /// The digest of the index that the manifest was selected from, which is what registry clients receive for this name. Absent
+    /// if there was no index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
-    /// Why no server can run it, when none can: it is for other machines, or no image at all.
+    /// The reason why no server can run the image: it is for another platform, or is not a container image. Absent if it can run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unusable: Option<String>,
-    /// Where it was pulled from. Absent when it came another way.
+    /// The registry reference that the image was pulled from. Absent if it was not pulled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pulled: Option<Pulled>,
 }
 
-/// Where an image was pulled from.
+/// The source of a pulled image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pulled {
     /// The reference, with its tag.
     pub reference: String,
-    /// The pull allowed an unverified certificate or plain HTTP.
+    /// Whether the pull allowed an unverified certificate or plain HTTP.
     pub insecure: bool,
 }
 
 impl ImageRecord {
-    /// The registry's tag that this name stands for. A name that was built or tagged here has none, although a registry may have an
-    /// unrelated image of that name.
+    /// Returns the registry tag that this name was pulled from. A name that was built or tagged in the cluster has none, although
+    /// a registry may have an unrelated image with that name.
     pub fn upstream(&self) -> Option<&Pulled> {
         self.pulled.as_ref().filter(|pulled| pulled.reference == self.name)
     }
 
-    /// What the name leads to for others: the index if there is one, else the manifest.
+    /// Returns the digest that registry clients receive for this name: the index if there is one, otherwise the manifest.
     pub fn target(&self) -> &str {
         self.index.as_deref().unwrap_or(&self.digest)
     }
 }
 
-/// What an image says about how to run it (OCI image configuration, the parts we use).
+/// The parts of the OCI image configuration that Roost uses to run an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageConfig {
-    /// Whether it holds a system with its own init.
+    /// Whether the image holds an application or a system with its own init.
     #[serde(default)]
     pub kind: ContainerKind,
     /// Program and first arguments.
     #[serde(default)]
     pub entrypoint: Vec<String>,
-    /// Further arguments.
+    /// The arguments that follow the entrypoint.
     #[serde(default)]
     pub command: Vec<String>,
     /// Environment, in order, `KEY=value`.
@@ -83,22 +84,22 @@ pub struct ImageConfig {
     /// Directory to run in.
     #[serde(default)]
     pub workdir: String,
-    /// Ports it says it listens on: `80/tcp`.
+    /// The ports that the image exposes, such as `80/tcp`.
     #[serde(default)]
     pub exposed: Vec<String>,
-    /// Directories it wants kept.
+    /// The directories that the image declares as volumes.
     #[serde(default)]
     pub volumes: Vec<String>,
-    /// Signal that asks it to stop; `SIGTERM` when empty.
+    /// The signal that stops the container. Empty means `SIGTERM`.
     #[serde(default)]
     pub stop_signal: String,
-    /// How it says its health is found out.
+    /// The image's health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<HealthCheck>,
     /// Labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// `amd64`, `arm64`: as in the image configuration.
+    /// The architecture from the image configuration, such as `amd64` or `arm64`.
     #[serde(default)]
     pub architecture: String,
 }
@@ -106,63 +107,63 @@ pub struct ImageConfig {
 /// An image on one server, complete, unpacked and ready to be run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalImage {
-    /// `sha256:…` of the manifest.
+    /// The manifest's digest, as `sha256:…`.
     pub digest: String,
-    /// How to run it.
     pub config: ImageConfig,
-    /// Unpacked layers, lowest first: absolute paths of directories to be overlaid, never written to.
+    /// The absolute paths of the unpacked layers, lowest first. They are overlaid and never written to.
     pub layers: Vec<std::path::PathBuf>,
-    /// Bytes of the layers as stored.
+    /// The total stored size of the layers.
     pub size: Bytes,
-    /// `sha256:…` of the index that led to it, known only to whoever has just followed it.
+    /// The digest of the index that the manifest was selected from. It is set only directly after that index was resolved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
 }
 
-/// Label of an image that came of a container: the container's name.
+/// The label of an image committed from a container. Its value is the container's name.
 pub const COMMIT_LABEL: &str = "roost.commit";
-/// Label of an image that is a snapshot of a container: the snapshot's name.
+/// The label of an image that is a container snapshot. Its value is the snapshot's name.
 pub const SNAPSHOT_LABEL: &str = "roost.snapshot";
-/// Label of a snapshot: the volumes that were taken with it, separated by commas.
+/// The label that lists the volumes included in a container snapshot, separated by commas.
 pub const VOLUMES_LABEL: &str = "roost.snapshot.volumes";
-/// Label of a snapshot: how long it is kept, in milliseconds.
+/// The label that gives a container snapshot's lifetime in milliseconds.
 pub const EXPIRE_LABEL: &str = "roost.snapshot.expire";
-/// Labels that begin so tell how one image came to be; images made of it do not inherit them.
+/// The label prefixes that record an image's origin. Derived images do not inherit these labels.
 pub const ORIGIN_LABELS: [&str; 4] = [COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABEL, EXPIRE_LABEL];
 
 impl ImageRecord {
-    /// The container it was made of, if it was.
+    /// Returns the name of the container that the image was committed from, if any.
     pub fn source_container(&self) -> Option<&str> {
         self.config.labels.get(COMMIT_LABEL).map(String::as_str)
     }
 
-    /// Its name as a snapshot, if it is one. A container that was put back to one lives on the same content under another name.
+    /// Returns the snapshot's name, if the image is a container snapshot. A container restored from a snapshot uses the same
+    /// content under another image name.
     pub fn snapshot(&self) -> Option<&str> {
         self.config.labels.get(SNAPSHOT_LABEL).filter(|_| self.name.starts_with(SNAPSHOT_IMAGE_PREFIX)).map(String::as_str)
     }
 
-    /// Made for a snapshot, a clone or a job, and named by us: lists leave it out unless all is asked for.
+    /// Whether Roost created and named the image for a snapshot, clone or job. Lists hide such images by default.
     pub fn is_internal(&self) -> bool {
         self.snapshot().is_some() || self.name.starts_with(COMMIT_IMAGE_PREFIX) && self.source_container().is_some()
     }
 }
 
-/// Names of snapshots begin so: `snapshot/c1:before`.
+/// The name prefix of snapshot images, as in `snapshot/c1:before`.
 pub const SNAPSHOT_IMAGE_PREFIX: &str = "snapshot/";
-/// Names of images made for clones and jobs begin so: `commit/c1:0123456789ab`.
+/// The name prefix of images created for clones and jobs, as in `commit/c1:0123456789ab`.
 pub const COMMIT_IMAGE_PREFIX: &str = "commit/";
 
-/// What a new image says otherwise than the image it is made of.
+/// The configuration changes of a new image relative to its base image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigChange {
-    /// Replaces how it is run, whole; as before when absent.
+    /// Replaces all run settings. If absent, those of the base image are kept.
     #[serde(default)]
     pub execution: Option<ImageConfig>,
     /// Labels added or replaced.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Lines of history, oldest first. The last is about the new layer, the ones before changed no files. One is invented
-    /// when there is none.
+    /// History entries, oldest first. The last describes the new layer, and the others changed no files. If the list is empty,
+    /// one entry is generated.
     #[serde(default)]
     pub history: Vec<HistoryLine>,
 }
@@ -170,31 +171,31 @@ pub struct ConfigChange {
 /// A line of an image's history (OCI image specification, configuration, `history`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryLine {
-    /// What did it: a line of a recipe.
+    /// The instruction that created the entry, such as a line of a recipe.
     #[serde(default)]
     pub created_by: String,
-    /// Free text.
+    /// A free-text comment.
     #[serde(default)]
     pub comment: String,
-    /// When. Left out, the same files and the same change always give the same digest.
+    /// The creation time. If it is omitted, the same files and the same change always produce the same digest.
     #[serde(default)]
     pub created: Option<Timestamp>,
 }
 
-/// A step that an image was made by, and what it added.
+/// One step in an image's history, with the size of the layer that it added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryEntry {
-    /// As its configuration tells.
+    /// The history entry from the image configuration.
     #[serde(flatten)]
     pub line: HistoryLine,
-    /// Bytes of the layer it made, as stored; none when it changed no files.
+    /// The stored size of the step's layer. Zero if the step changed no files.
     pub size: Bytes,
 }
 
-/// Most characters of an image's name, tag and digest included.
+/// The maximum length of an image name, including tag and digest.
 const MAX_NAME_LEN: usize = 255;
 
-/// Normalises a reference a person typed: adds `:latest` when it has neither tag nor digest. Refuses what cannot be one.
+/// Validates an image reference, and appends `:latest` if it has neither a tag nor a digest.
 pub fn normalise(text: &str) -> Result<String> {
     let bad = |why: &str| Err(Error::usage(sanitise_message(format!("{text:?} is not an image name: {why}"))));
     if text.is_empty() || text.len() > MAX_NAME_LEN {
@@ -232,68 +233,68 @@ fn is_digest(text: &str) -> bool {
     text.split_once(':').is_some_and(|(algorithm, encoded)| made_of(algorithm, "._-") && made_of(encoded, "_-"))
 }
 
-/// Why nothing can be pruned at the moment.
+/// The error message for a prune that is rejected because images are being transferred.
 pub const TRANSFERS_IN_PROGRESS: &str = "images are on their way: try again when they are here";
 
 /// Progress of a long image operation: one line of NDJSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "step")]
 pub enum ImageProgress {
-    /// Bytes of a layer, or of the upload, that have arrived; `total` is 0 when unknown.
+    /// Transfer progress of a layer or an upload. `total` is 0 if the size is unknown.
     Fetching {
-        /// Layer digest, or what is being fetched.
+        /// The layer's digest, or a description of the data being fetched.
         what: String,
-        /// Arrived.
+        /// The number of bytes received so far.
         done: u64,
-        /// Of so many.
+        /// The total number of bytes.
         total: u64,
     },
-    /// Something else is being done: `unpacking`, `bootstrapping`, with a line about it.
+    /// Other work is in progress, such as unpacking or bootstrapping.
     Working {
-        /// One line.
+        /// A one-line description of the work.
         message: String,
     },
-    /// Nothing can be done yet: it is somebody else's turn, or an answer has not come.
+    /// The operation is waiting for its turn or for a response.
     Waiting {
-        /// What is waited for, in one line.
+        /// A one-line description of what the operation is waiting for.
         message: String,
     },
-    /// A step of a build begins, or is there already.
+    /// A build step has started, or was found in the cache.
     Step {
-        /// Which, from 1.
+        /// The step's number, counted from 1.
         number: u32,
-        /// Of so many.
+        /// The total number of steps.
         of: u32,
-        /// As it is written.
+        /// The instruction as written in the build file.
         text: String,
-        /// Nothing had to be done.
+        /// Whether the result came from the cache.
         cached: bool,
     },
-    /// A step of a build says something.
+    /// A build step printed a line.
     Output {
-        /// Which, from 1.
+        /// The step's number, counted from 1.
         number: u32,
-        /// One line.
+        /// The line of output.
         line: String,
     },
-    /// The end: it is there.
+    /// Final message: the image is in the cluster.
     Done {
         /// The record now in the cluster's store.
         image: Box<ImageRecord>,
     },
-    /// The end: all of an archive are there, each under every name it has.
+    /// Final message: all images of an archive were loaded, each under all of its names.
     Loaded {
         /// The records now in the cluster's store.
         images: Vec<ImageRecord>,
     },
-    /// The end: it is in another registry.
+    /// Final message: the image was pushed to another registry.
     Pushed {
-        /// What its name leads to there.
+        /// The digest that the name points to in that registry.
         digest: String,
     },
-    /// The end: it failed, and nothing was left.
+    /// Final message: the operation failed and left nothing behind.
     Failed {
-        /// Why.
+        /// The cause of the failure.
         error: Error,
     },
 }

@@ -8,33 +8,33 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Let a job follow its image's tag, or no longer.
+/// A request to make a job follow its image's tag, or to stop following it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FollowRequest {
-    /// Whether it follows.
+    /// Whether the job is upgraded when the tag changes.
     pub follow: bool,
-    /// How often the registry is asked. Unchanged when absent.
+    /// The interval at which the registry is polled. Unchanged when absent.
     #[serde(default)]
     pub every: Option<Span>,
-    /// The monitor time of the upgrades. Unchanged when absent.
+    /// How long new instances must stay healthy during an upgrade. Unchanged when absent.
     #[serde(default)]
     pub monitor: Option<Span>,
 }
 
-/// To an agent: ask a registry whether a tag has changed.
+/// A request for an agent to check whether a tag has changed in its registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TagCheck {
-    /// How the image would be pulled.
+    /// The pull request that specifies the image and how to reach its registry.
     pub pull: PullRequest,
-    /// The digest of the index or manifest that the tag led to.
+    /// The digest of the index or manifest that the tag last pointed to.
     pub known: String,
 }
 
-/// Compare the images in use with their tags.
+/// A request to compare the images in use with the current targets of their tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct OutdatedRequest {
-    /// Logins by registry. They are not stored.
+    /// Credentials by registry. They are not stored.
     pub logins: BTreeMap<String, Login>,
 }
 
@@ -43,19 +43,19 @@ pub struct OutdatedRequest {
 pub struct ImageUse {
     /// The container or job.
     pub name: Name,
-    /// Whether it is a job.
+    /// Whether the workload is a job.
     pub job: bool,
-    /// Whether it follows the tag.
+    /// Whether the job follows the tag.
     pub follows: bool,
     /// The image's name.
     pub image: String,
-    /// The digest that it runs.
+    /// The digest of the image in use.
     pub running: String,
-    /// The digest that the tag leads to.
+    /// The digest that the tag points to.
     pub latest: Option<String>,
-    /// The result.
+    /// The result of the comparison.
     pub state: Freshness,
-    /// Why the registry could not be asked.
+    /// The reason why the registry could not be queried.
     pub message: Option<String>,
 }
 
@@ -63,14 +63,14 @@ pub struct ImageUse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Freshness {
-    /// The tag leads to it.
+    /// The tag points to the image in use.
     Current,
-    /// The tag leads to another image.
+    /// The tag points to another image.
     Outdated,
-    /// The tag leads to an image that the job was rolled back from.
+    /// The tag points to an image that the job was rolled back from.
     Rejected,
-    /// It has no tag: it was named by digest, or made of a container.
+    /// The image has no tag: it was referenced by digest or committed from a container.
     Pinned,
-    /// The registry could not be asked.
+    /// The registry could not be queried.
     Unknown,
 }

@@ -1,26 +1,26 @@
-//! What servers of a network of the type `bgp` are told of each other and of the routers around them.
+//! The BGP settings of a `bgp` network: its autonomous system, external routers and route reflectors.
 
 use crate::primitives::name::Name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::Ipv4Addr, str::FromStr};
 
-/// The first number for private use (RFC 6996).
+/// The default autonomous system number, which is the first one for private use (RFC 6996).
 pub const DEFAULT_AS: u32 = 64_512;
-/// Numbers that nobody can have (RFC 7607, RFC 6793, RFC 7300).
+/// The reserved autonomous system numbers (RFC 7607, RFC 6793, RFC 7300).
 const RESERVED: [u32; 4] = [0, 23_456, 65_535, u32::MAX];
 
-/// How routes of a network are told.
+/// The settings for announcing a network's routes with BGP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Bgp {
-    /// Number of the autonomous system that its servers are in. Default: 64512.
+    /// The autonomous system number of the network's servers. Default: 64512.
     #[serde(rename = "as", default = "default_as")]
     pub number: u32,
-    /// Routers outside the cluster that learn where its containers are.
+    /// External routers that receive the routes to the network's containers.
     #[serde(default)]
     pub routers: Vec<Router>,
-    /// Servers that pass on what the others tell them. Default: none, and each server speaks with each.
+    /// The servers that act as route reflectors. Default: none, so the servers form a full mesh.
     #[serde(default)]
     pub reflectors: Vec<Name>,
 }
@@ -36,7 +36,7 @@ impl Default for Bgp {
 }
 
 impl Bgp {
-    /// Everything that is wrong with it, a sentence each.
+    /// Returns all validation errors, one message each.
     pub fn complaints(&self) -> Vec<String> {
         let numbers = std::iter::once(self.number).chain(self.routers.iter().map(|router| router.number));
         let reserved = numbers.filter(|number| RESERVED.contains(number));
@@ -48,9 +48,9 @@ impl Bgp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Router {
-    /// Where it is.
+    /// The router's address.
     pub address: Ipv4Addr,
-    /// Number of its autonomous system.
+    /// The router's autonomous system number.
     #[serde(rename = "as")]
     pub number: u32,
 }

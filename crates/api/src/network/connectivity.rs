@@ -1,100 +1,100 @@
-//! Whether packets arrive: what `network check` has agents try, and what people see of it.
+//! Connectivity checks: the probes that `roost network check` has agents run, and the results shown to the user.
 
 use crate::primitives::name::{InstanceId, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-/// Most that an agent tries for one request.
+/// The maximum number of probes that an agent runs for one request.
 pub const ATTEMPTS_MAX: usize = 4_096;
 
-/// Something that is tried on a server.
+/// One connectivity probe to run on a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectivityProbe {
-    /// From this instance; from the server itself when absent.
+    /// The instance to send the probe from. If absent, the server itself sends it.
     #[serde(default)]
     pub from: Option<InstanceId>,
-    /// What.
+    /// The kind and target of the probe.
     pub what: ProbeKind,
 }
 
-/// What is tried.
+/// The kind and target of a connectivity probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeKind {
-    /// An address answers a packet: a short one, or one as long as the way takes.
+    /// Pings an address, with either a small packet or one of the path's full MTU.
     Ping {
-        /// Which.
         to: Ipv4Addr,
-        /// As long as the way takes.
+        /// Whether to send a packet of the path's full MTU.
         whole: bool,
     },
-    /// A port accepts a TCP connection.
+    /// Opens a TCP connection.
     Connect(std::net::SocketAddrV4),
-    /// A machine on one of the server's links has an address (ARP). Refused: the address is in none of the server's subnets.
+    /// Checks with ARP whether a machine on one of the server's links has this address. The outcome is `Refused` if the address
+    /// is in none of the server's subnets.
     Neighbour(Ipv4Addr),
-    /// A DNS server knows a name.
+    /// Resolves a name at a DNS server.
     Resolve {
-        /// Its address.
+        /// The DNS server's address.
         at: Ipv4Addr,
-        /// The name, whole.
+        /// The fully qualified name.
         name: String,
     },
 }
 
-/// What came of it.
+/// The result of a connectivity probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It worked.
+    /// The probe succeeded.
     Fine,
-    /// Nobody answered.
+    /// The probe received no response.
     Silent,
-    /// The server's own kernel refused, or the answer was no: why.
+    /// The local kernel rejected the probe, or the response was negative. Contains the reason.
     Refused(String),
 }
 
-/// The way between two servers or containers, as it was found.
+/// The result of checking the network path between two servers or containers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "WayView")]
 pub struct PathCheckView {
-    /// Where it begins.
+    /// The source of the path.
     pub from: String,
-    /// Where it ends.
+    /// The destination of the path.
     pub to: String,
-    /// The first hop that is broken. None: all work.
+    /// The first hop that fails. Absent if the whole path works.
     #[serde(default)]
     pub broken: Option<Hop>,
-    /// What is wrong, in a sentence.
+    /// A description of the failure.
     #[serde(default)]
     pub message: Option<String>,
-    /// What to do about it, after the problems that the servers at its ends report.
+    /// A suggested fix, preceded by any problems that the servers at both ends report.
     #[serde(default)]
     pub hint: Option<String>,
 }
 
-/// Parts of a way, in the order in which they are needed.
+/// The stages of a network path, in the order in which they must work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Hop {
-    /// A server does not answer the manager.
+    /// A server does not respond to the manager.
     Agent,
     /// There is no route.
     Route,
     /// No packet arrives at all.
     Link,
-    /// Packets of the tunnel do not arrive.
+    /// Tunnel packets do not arrive.
     Udp,
-    /// Long packets do not arrive.
+    /// Large packets do not arrive.
     Mtu,
-    /// Packets arrive at the server, and not at the container.
+    /// Packets reach the server but not the container.
     Container,
-    /// The name is not known.
+    /// The name does not resolve.
     Dns,
 }
 
 impl Hop {
-    /// As people read it.
+    /// Returns the name shown to users.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Agent => "agent",
@@ -108,14 +108,14 @@ impl Hop {
     }
 }
 
-/// Two ends that are asked about; all pairs of servers when neither is named.
+/// The two ends of the path to check. If neither is set, all pairs of servers are checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Ends")]
 pub struct PathCheckQuery {
-    /// A server, a container, a job, or an instance such as `web/1`.
+    /// The source: a server, a container, a job, or an instance such as `web/1`.
     #[serde(default)]
     pub from: Option<Target>,
-    /// Another one.
+    /// The destination, in the same form as `from`.
     #[serde(default)]
     pub to: Option<Target>,
 }

@@ -1,4 +1,4 @@
-//! The kernel's network state as a value: computed purely from an assignment, made true by the `net` driver.
+//! The desired kernel network state of a server. It is a pure function of the assignment, and the `net` driver applies it.
 
 pub use crate::network::segment::{
     BgpSpeaker, Bridge, CrossNetworkRule, EncryptedPeer, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink,
@@ -20,61 +20,61 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Everything of ours in one server's kernel, except the pods' own links.
+/// All network state that Roost manages in one server's kernel, except the pods' own links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dataplane {
-    /// The bridge its pods are attached to.
+    /// The bridge that the server's pods are attached to.
     pub bridge: Bridge,
-    /// The tunnel to other servers. None while there are none.
+    /// The tunnel to the other servers. `None` in a single-server cluster.
     pub overlay: Option<Overlay>,
-    /// The cluster's whole range: what is inside is never masqueraded.
+    /// The cluster's whole address range. Traffic within it is never masqueraded.
     pub range: ipnet::Ipv4Net,
-    /// Its IPv6 subnet.
+    /// The cluster's IPv6 subnet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Prefix>,
     /// Published ports.
     pub routes: Vec<Route>,
-    /// Parts of further networks.
+    /// This server's segments of additional networks.
     #[serde(default)]
     pub segments: Vec<Segment>,
     /// Key rotations, and servers behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
-    /// The BGP sessions of the first network, when it has the type `bgp`.
+    /// The BGP sessions of the default network, if its type is `bgp`.
     #[serde(default)]
     pub speaker: Option<BgpSpeaker>,
-    /// Pods that accept TCP connections only from some addresses, each with those.
+    /// The allowed source ranges of pods that restrict incoming TCP connections, by pod address.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
 }
 
 impl Dataplane {
-    /// The networks here that have IPv6: the IPv4 range and the IPv6 subnet of each.
+    /// Returns the IPv4 range and IPv6 subnet of each network on this server that has IPv6.
     pub fn prefixes(&self) -> impl Iterator<Item = (ipnet::Ipv4Net, Prefix)> {
         let further = self.segments.iter().filter_map(|segment| Some((segment.range, segment.ipv6?)));
         self.ipv6.map(|prefix| (self.range, prefix)).into_iter().chain(further)
     }
 }
 
-/// The VXLAN device and what is known through it: static neighbours and forwarding entries, so nothing is flooded.
+/// The VXLAN device and its remote ends. Neighbour and forwarding entries are static, so no traffic is flooded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
     /// Interface name.
     pub name: String,
-    /// Network identifier.
+    /// The VXLAN network identifier.
     pub vni: u32,
     /// UDP port (RFC 7348: 4789).
     pub port: u16,
-    /// Own underlay address.
+    /// This server's underlay address.
     pub local: IpAddr,
-    /// Own tunnel address: the network address of the own subnet.
+    /// This server's tunnel address, which is the network address of its subnet.
     pub address: Ipv4Addr,
-    /// Own link address.
+    /// The MAC address of this server's tunnel device.
     pub mac: [u8; 6],
-    /// Own number, for connection marks.
+    /// This server's number, used for connection marks.
     pub number: u16,
-    /// How its packets go from server to server: `vxlan`; `wireguard`, by the encrypted link; or `routed` and `bgp`, those between containers as they
-    /// are and all others as with `vxlan`.
+    /// The transport between servers. `vxlan` uses the tunnel, and `wireguard` sends it over the encrypted link. With `routed`
+    /// and `bgp`, packets between containers are not encapsulated, and all other packets use VXLAN.
     #[serde(default)]
     pub kind: NetworkType,
     /// Other servers.
@@ -82,12 +82,12 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// Where the tunnel's packets come from.
+    /// Returns the source address of the tunnel's outer packets.
     pub fn source(&self) -> IpAddr {
         if self.kind == NetworkType::Wireguard { tunnel_address(self.number).into() } else { self.local }
     }
 
-    /// Where those for another server go.
+    /// Returns the destination address of the tunnel's outer packets for another server.
     pub fn destination(&self, remote: &Remote) -> IpAddr {
         if self.kind == NetworkType::Wireguard { tunnel_address(remote.number).into() } else { remote.underlay }
     }
@@ -96,54 +96,56 @@ impl Overlay {
 /// Another server's end of the tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Remote {
-    /// Its number: mark and routing table for answers to connections that came in through it.
+    /// The server's number. It selects the mark and routing table for replies to connections that arrived through this server.
     pub number: u16,
-    /// Its underlay address.
+    /// The server's underlay address.
     pub underlay: IpAddr,
-    /// Its tunnel address.
+    /// The server's tunnel address.
     pub address: Ipv4Addr,
-    /// Its link address.
+    /// The MAC address of the server's tunnel device.
     pub mac: [u8; 6],
-    /// Its containers.
+    /// The subnet of the server's containers.
     pub subnet: ipnet::Ipv4Net,
-    /// What its encrypted link is known by; None while that is not known.
+    /// The server's WireGuard public key, once it is known.
     #[serde(default)]
     pub key: Option<PublicKey>,
 }
 
-/// A pod's own network: a namespace with `lo` and `eth0`, whose other end is on the bridge; or less, as its mode says.
+/// A pod's network configuration. Normally this is a namespace with `lo` and an `eth0` that is attached to the bridge. Other
+/// network modes use only part of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodLink {
-    /// Whose.
+    /// The instance that the link belongs to.
     pub id: InstanceId,
-    /// Its address.
+    /// The pod's address.
     pub address: Ipv4Addr,
     /// Prefix length of the server's subnet.
     pub prefix: u8,
-    /// Default route.
+    /// The default gateway.
     pub gateway: Ipv4Addr,
     /// Bridge to attach to.
     pub bridge: String,
-    /// IPv6 on its link to the cluster's network.
+    /// The IPv6 settings of the pod's link to the cluster network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<LinkIpv6>,
-    /// The network it is in.
+    /// The pod's network mode.
     #[serde(default)]
     pub network: NetworkMode,
-    /// Its links to further networks.
+    /// The pod's links to additional networks.
     #[serde(default)]
     pub further: Vec<ExtraLink>,
-    /// Root of the pod's unprivileged system container administers the namespace. A namespace that exists already is not changed.
+    /// Whether root in the pod's unprivileged system container administers the network namespace. An existing namespace is not
+    /// changed.
     #[serde(default)]
     pub delegated: bool,
 }
 
-/// A pod's link to a further network.
+/// A pod's link to an additional network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtraLink {
-    /// Its name inside is `eth` and this number.
+    /// The interface number: the link is named `eth<number>` inside the pod.
     pub number: u8,
-    /// Its address.
+    /// The pod's address in this network.
     pub address: Ipv4Addr,
     /// Prefix length of the subnet.
     pub prefix: u8,
@@ -151,34 +153,34 @@ pub struct ExtraLink {
     pub bridge: String,
     /// The bridge's address.
     pub gateway: Ipv4Addr,
-    /// What is reached through it: the network's other parts, or everything.
+    /// The destinations routed through this link: the network's other subnets, or the default route.
     pub routes: Vec<ipnet::Ipv4Net>,
-    /// Its IPv6 settings, if the network has IPv6.
+    /// The link's IPv6 settings, if the network has IPv6.
     #[serde(default)]
     pub ipv6: Option<LinkIpv6>,
-    /// It is on a physical LAN: `bridge` is the server's interface there, and `gateway` the LAN's router.
+    /// Present for a link to a physical LAN. `bridge` is then the server's LAN interface, and `gateway` is the LAN's router.
     #[serde(default)]
     pub lan: Option<LinkLan>,
 }
 
-/// What a link to a physical LAN needs besides.
+/// Additional settings of a link to a physical LAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkLan {
-    /// Its MTU, if that is to be less than the interface's.
+    /// The link's MTU, if it should be lower than the interface's.
     pub mtu: Option<u32>,
 }
 
-/// IPv6 on a pod's link. Address and gateway follow from those of IPv4.
+/// The IPv6 settings of a pod's link. The address and gateway are derived from their IPv4 counterparts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkIpv6 {
     /// The network's IPv6 subnet.
     pub prefix: Prefix,
-    /// What is reached through the gateway.
+    /// The destinations routed through the gateway.
     pub routes: Vec<ipnet::Ipv6Net>,
 }
 
-/// Link address of server `number`'s tunnel end: locally administered (IEEE 802, bit 1 of the first octet), and the same everywhere by
-/// computation, so that nobody has to learn it.
+/// Returns the MAC address of server `number`'s tunnel device. The address is locally administered (IEEE 802, bit 1 of the first
+/// octet). Every server computes it, so no address learning is needed.
 pub const fn tunnel_mac(number: u16) -> [u8; 6] {
     let [high, low] = number.to_be_bytes();
     [0x02, 0x52, 0x53, 0x54, high, low]
@@ -186,13 +188,13 @@ pub const fn tunnel_mac(number: u16) -> [u8; 6] {
 
 /// Bytes that VXLAN over IPv4 adds to a packet: outer IPv4 20, UDP 8, VXLAN 8, inner Ethernet 14 (RFC 7348, section 5).
 pub const VXLAN_OVERHEAD_V4: u32 = 50;
-/// The same over IPv6, whose header has 40 bytes.
+/// Bytes that VXLAN over IPv6 adds to a packet. The outer IPv6 header has 40 bytes.
 pub const VXLAN_OVERHEAD_V6: u32 = 70;
 /// UDP port of VXLAN (RFC 7348).
 pub const VXLAN_PORT: u16 = 4789;
 /// TCP port of BGP (RFC 4271).
 pub const BGP_PORT: u16 = 179;
-/// Ports of the servers that are Roost's own, and what each is for. Leading one to a pod would cut the cluster in pieces.
+/// The server ports that Roost itself uses, each with its purpose. Forwarding one to a pod would partition the cluster.
 pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (MANAGER_PORT, Protocol::Tcp, "the cluster's API"),
     (MANAGER_PORT, Protocol::Udp, "the servers' heartbeats"),
@@ -203,7 +205,7 @@ pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (BGP_PORT, Protocol::Tcp, "routes that servers tell each other"),
 ];
 
-/// What a port of Roost's own is for; None for all others.
+/// Returns the purpose of a port that Roost reserves, or `None` for any other port.
 pub fn reserved_port_purpose(port: u16, protocol: Protocol) -> Option<&'static str> {
     RESERVED_PORTS.iter().find(|own| (own.0, own.1) == (port, protocol)).map(|own| own.2)
 }
@@ -212,5 +214,5 @@ pub fn reserved_port_purpose(port: u16, protocol: Protocol) -> Option<&'static s
 pub const BRIDGE: &str = "roost0";
 /// The tunnel's interface name.
 pub const TUNNEL: &str = "roost-vx";
-/// Interface name of the link that carries a server's encrypted networks to the others.
+/// The name of the WireGuard interface that carries encrypted networks between servers.
 pub const WIREGUARD_INTERFACE: &str = "roost-wg";

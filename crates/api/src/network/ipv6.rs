@@ -1,5 +1,5 @@
-//! IPv6 beside IPv4. An IPv6 address is the network's prefix with the IPv4 address in its last 32 bits, so leases, slices and rules are
-//! decided once, for IPv4.
+//! Dual-stack addressing. An IPv6 address is the network's prefix with the IPv4 address in its last 32 bits, so leases, subnets
+//! and rules are planned only once, for IPv4.
 
 use crate::primitives::quantity::Timestamp;
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -10,11 +10,11 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr},
 };
 
-/// The longest prefix that leaves room for an IPv4 address.
+/// The longest prefix that leaves 32 bits for an IPv4 address.
 const MAX_PREFIX_LEN: u8 = 96;
 /// IPv6 needs this MTU on every link (RFC 8200, section 5).
 pub const MIN_IPV6_MTU: u32 = 1280;
-/// Servers are each other's next hops at these addresses: Linux has no IPv6 routes with an IPv4 next hop.
+/// The prefix of the addresses that servers use as next hops for each other. Linux has no IPv6 routes with an IPv4 next hop.
 pub const TRANSIT: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfd52, 0x6f6f, 0x7374, 0, 0, 0, 0, 0), MAX_PREFIX_LEN));
 /// Link-local addresses that Roost assigns. An interface needs one to solicit neighbours for packets that it forwards.
 pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x5253, 0, 0), MAX_PREFIX_LEN));
@@ -32,28 +32,28 @@ impl Prefix {
         (0..=u16::MAX).map(move |number| Self(Ipv6Net::new_assert((range | u128::from(number) << 64).into(), 64)))
     }
 
-    /// The IPv6 address that goes with an IPv4 address.
+    /// Returns the IPv6 address that corresponds to an IPv4 address.
     pub fn address(self, address: Ipv4Addr) -> Ipv6Addr {
         Ipv6Addr::from(u128::from(self.0.network()) | u128::from(u32::from(address)))
     }
 
-    /// The IPv6 subnet that goes with an IPv4 subnet. Host bits are kept.
+    /// Returns the IPv6 subnet that corresponds to an IPv4 subnet. Host bits are kept.
     pub fn subnet(self, subnet: Ipv4Net) -> Ipv6Net {
         Ipv6Net::new_assert(self.address(subnet.addr()), MAX_PREFIX_LEN + subnet.prefix_len())
     }
 
-    /// The IPv4 address that an IPv6 address was made from, if it was.
+    /// Returns the IPv4 address embedded in an IPv6 address, if the address was derived from this prefix.
     pub fn ipv4(self, address: Ipv6Addr) -> Option<Ipv4Addr> {
         let [.., a, b, c, d] = address.octets();
         Some(Ipv4Addr::new(a, b, c, d)).filter(|low| self.address(*low) == address)
     }
 
-    /// Whether the two have addresses in common.
+    /// Whether the two prefixes have addresses in common.
     pub fn overlaps(self, other: Self) -> bool {
         self.0.contains(&other.0) || other.0.contains(&self.0)
     }
 
-    /// Why a network cannot have it.
+    /// Returns an error message if the prefix cannot be a network's IPv6 subnet.
     pub fn validate(self) -> Option<String> {
         let is_global = self.0.addr().segments()[0] >> 13 == 1;
         if self.0.trunc() != self.0 {

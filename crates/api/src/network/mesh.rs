@@ -8,19 +8,19 @@ use std::{
     net::IpAddr,
 };
 
-/// A key is rotated at this age unless the cluster sets another.
+/// The default age at which a server's WireGuard key is rotated.
 pub const KEY_AGE: Span = Span::seconds(30 * 86_400);
-/// The lowest age that can be set: a rotation needs time to finish before the next one begins.
+/// The minimum configurable key age. A rotation needs time to finish before the next one starts.
 pub const KEY_AGE_MIN: Span = Span::seconds(10);
 
-/// What the cluster records about a server's place in the mesh.
+/// The stored WireGuard mesh state of one server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Member {
-    /// When its key was last rotated. Absent: it has the key that it joined with.
+    /// When the server's key was last rotated. Absent if it still has the key that it joined with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotated: Option<Timestamp>,
-    /// The key rotation that is under way.
+    /// The key rotation in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotation: Option<Rotation>,
     /// Present when the server is behind NAT.
@@ -34,27 +34,27 @@ pub struct Rotation {
     /// The key that is replaced.
     #[schemars(with = "String")]
     pub old: PublicKey,
-    /// The new key, once the server has made it.
+    /// The new key, once the server has generated it.
     #[schemars(with = "Option<String>")]
     pub new: Option<PublicKey>,
-    /// All other servers accept the new key, so the server may switch to it.
+    /// Whether all other servers accept the new key, so that the server may switch to it.
     pub accepted: bool,
 }
 
 /// Addresses of a server behind NAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nat {
-    /// The address of its interface, when the cluster knows the server by its router's address.
+    /// The server's own interface address, if the cluster addresses the server through its router.
     pub inside: Option<IpAddr>,
-    /// Its address on the WireGuard interface, when the cluster's first network is encrypted. The manager probes it there.
+    /// The server's address on the WireGuard interface, if the default network is encrypted. The manager probes the server there.
     pub tunnel: Option<IpAddr>,
 }
 
-/// What one server is told about the mesh, beside its peers.
+/// The mesh configuration that one server receives in addition to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Mesh {
-    /// The rotation of its own key.
+    /// The rotation of this server's own key.
     pub rotation: Option<Rotation>,
     /// New keys that other servers may switch to at any moment, by their old keys.
     #[schemars(with = "BTreeMap<String, String>")]
@@ -62,9 +62,9 @@ pub struct Mesh {
     /// Other servers that are behind NAT.
     #[schemars(with = "BTreeSet<String>")]
     pub behind_nat: BTreeSet<PublicKey>,
-    /// Present when this server is behind NAT itself: the server that forwards its packets to the others behind NAT.
+    /// Present if this server is behind NAT: the server that forwards its packets to other servers behind NAT.
     pub relay: Option<Relay>,
-    /// Servers that accept no inbound connection, perhaps this one too. Their agents are reached through the manager.
+    /// The servers that accept no inbound connections, which may include this one. Their agents are reached through the manager.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outbound_only: BTreeSet<Name>,
     /// Fingerprints of the TLS keys of all servers, this one included. A manager of an earlier version sends none.
@@ -73,7 +73,8 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Whether the server with this TLS key may use an agent's API. A deleted server's certificate is valid until it expires.
+    /// Whether the server with this TLS key may use an agent's API. The check is needed because a deleted server's certificate
+    /// stays valid until it expires.
     pub fn admits(&self, fingerprint: &str) -> bool {
         self.members.is_empty() || self.members.contains(fingerprint)
     }
@@ -82,9 +83,9 @@ impl Mesh {
 /// A server that forwards packets between servers behind NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Relay {
-    /// Its underlay address.
+    /// The relay's underlay address.
     pub address: IpAddr,
-    /// Its public key.
+    /// The relay's WireGuard public key.
     #[schemars(with = "String")]
     pub key: PublicKey,
 }
@@ -92,21 +93,21 @@ pub struct Relay {
 /// The keys that a server has on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnKeys {
-    /// The one in use.
+    /// The key in use.
     #[schemars(with = "String")]
     pub current: PublicKey,
-    /// The one that it will switch to.
+    /// The key that the server will switch to.
     #[schemars(with = "Option<String>")]
     pub next: Option<PublicKey>,
 }
 
-/// How far a server is with key rotations. Empty while there are none.
+/// A server's progress with key rotations. Empty while no rotation is in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct KeyReport {
-    /// Its own keys, while they are being rotated.
+    /// The server's own keys, while they are being rotated.
     pub own: Option<OwnKeys>,
-    /// New keys of other servers that it accepts, also after a restart.
+    /// The new keys of other servers that this server accepts, including after a restart.
     #[schemars(with = "BTreeSet<String>")]
     pub accepted: BTreeSet<PublicKey>,
 }
@@ -115,8 +116,8 @@ pub struct KeyReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RotateRequest {
-    /// Whose keys. Default: those of all servers.
+    /// The servers whose keys to rotate. Default: all servers.
     pub servers: Vec<Name>,
-    /// Do not rotate now: set the age at which the key of every server is rotated.
+    /// Instead of rotating now, set the age at which every server's key is rotated.
     pub every: Option<Span>,
 }

@@ -8,21 +8,22 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkType {
-    /// Not at all: a bridge on each, and containers reach those on their own server.
+    /// No connection between servers. Each has a bridge, and containers reach only those on their own server.
     Bridge,
-    /// Layer 2: one subnet across all of them, its frames in packets between the servers (VXLAN).
+    /// Layer 2: one subnet spans all servers, and frames are tunnelled between them with VXLAN.
     #[default]
     Vxlan,
-    /// Layer 3: each has a slice of the subnet, and static routes lead to the others', which have to be its neighbours.
+    /// Layer 3: each server has a slice of the subnet and static routes to the other slices. The servers must be on the same
+    /// link.
     Routed,
-    /// Layer 3 as well, and the servers tell each other and routers around them where the slices are (BGP).
+    /// Layer 3: the servers announce their slices to each other and to external routers with BGP.
     Bgp,
-    /// Layer 3 as well, and everything between two servers is encrypted (WireGuard). They need not be neighbours.
+    /// Layer 3: all traffic between servers is encrypted with WireGuard. The servers need not be on the same link.
     Wireguard,
 }
 
 impl NetworkType {
-    /// As people write it.
+    /// Returns the name that users type.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
@@ -33,7 +34,7 @@ impl NetworkType {
         }
     }
 
-    /// Whether nobody between two servers can read what is sent. None: nothing is sent between servers.
+    /// Whether traffic between servers is encrypted. `None` if the network sends no traffic between servers.
     pub const fn is_encrypted(self) -> Option<bool> {
         match self {
             Self::Bridge => None,
@@ -42,12 +43,12 @@ impl NetworkType {
         }
     }
 
-    /// Whether each server has a part of the subnet for itself.
+    /// Whether each server has its own slice of the subnet.
     pub const fn is_sliced(self) -> bool {
         matches!(self, Self::Routed | Self::Bgp | Self::Wireguard)
     }
 
-    /// Prefix of a subnet that nobody has asked for.
+    /// Returns the prefix length of an automatically chosen subnet.
     pub const fn default_prefix_len(self) -> u8 {
         if self.is_sliced() { 16 } else { 24 }
     }

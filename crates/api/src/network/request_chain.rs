@@ -1,83 +1,83 @@
-//! The chain of a managed service: from its address to its backends, with the state of each link as it is now.
+//! The request chain of a managed service: each hop from its address to its backends, with the hop's current state.
 
 use crate::{Name, Span, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The folder in which the container of a managed service has its configuration.
+/// The configuration directory in a managed service's container.
 pub const SERVICE_CONFIG_DIR: &str = "/etc/roost";
-/// The script there that starts the program, checks and applies configurations, and reports.
+/// The script in the configuration directory that starts the program, validates and applies configurations, and reports status.
 pub const SCRIPT: &str = "control";
 
-/// The command line that runs that script.
+/// Returns the command line that runs the control script with these arguments.
 pub fn control_command(args: &[&str]) -> Vec<String> {
     std::iter::once(format!("{SERVICE_CONFIG_DIR}/{SCRIPT}")).chain(args.iter().map(|word| (*word).to_owned())).collect()
 }
 
-/// What `control status` prints, as JSON.
+/// The JSON output of `control status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// Open connections of clients.
+    /// The number of open client connections.
     pub connections: Option<u64>,
-    /// Backends that HAProxy's checks have taken out, each with the result of its check.
+    /// The backends that HAProxy has marked down, each with the result of its health check.
     pub down: BTreeMap<String, String>,
     /// The VRRP state of keepalived.
     pub vrrp: Option<Vrrp>,
-    /// When that state began.
+    /// When the VRRP state last changed.
     pub since: Option<Timestamp>,
-    /// Of a database: the engine refused the stored settings, and runs with the last ones that worked.
+    /// For a database: whether the engine rejected the stored settings and runs with the last working ones.
     pub settings_refused: bool,
-    /// Of a replica: it receives changes from the primary.
+    /// For a replica: whether it is receiving changes from the primary.
     pub replicating: Option<bool>,
-    /// Of a replica: the age of the changes that it has received and not applied.
+    /// For a replica: the age of the changes that it has received but not yet applied.
     pub lag: Option<Span>,
 }
 
-/// States of a VRRP router, in keepalived's words.
+/// The state of a VRRP router, as keepalived names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Vrrp {
-    /// It holds the address.
+    /// The router holds the address.
     Master,
-    /// It stands by.
+    /// The router is on standby.
     Backup,
-    /// A check fails, or its interface is down.
+    /// A check is failing, or the router's interface is down.
     #[serde(other)]
     Fault,
 }
 
-/// A managed service as it is now.
+/// The current state of a managed service and of each hop that a request passes through.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Chain {
-    /// In the order in which a request passes them.
+    /// The hops, in the order in which a request passes through them.
     pub links: Vec<Link>,
-    /// Open connections of clients.
+    /// The number of open client connections.
     pub connections: Option<u64>,
-    /// Servers that hold its floating IP. More than one: they do not hear each other.
+    /// The servers that hold the service's floating IP. More than one means that they cannot reach each other.
     pub holders: Vec<Name>,
-    /// Since when the holder has the address.
+    /// When the holder acquired the address.
     pub since: Option<Timestamp>,
-    /// The age of the changes that its replica has received and not applied, in milliseconds.
+    /// The age of the changes that the replica has received but not yet applied, in milliseconds.
     pub lag: Option<Span>,
 }
 
-/// One link of a chain.
+/// One hop in the request chain of a managed service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ChainLink")]
 pub struct Link {
-    /// What it is.
+    /// The kind of hop.
     pub part: Part,
-    /// Its name or address.
+    /// The hop's name or address.
     pub name: String,
-    /// More about it.
+    /// Further details about the hop.
     pub detail: String,
-    /// Why it is broken.
+    /// The reason why the hop is failing, if it is.
     pub fault: Option<String>,
 }
 
-/// Kinds of links, in the order of a request.
+/// The kinds of hops, in the order in which a request passes through them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "ChainPart")]
@@ -94,23 +94,23 @@ pub enum Part {
     Firewall,
     /// A container of the service.
     Container,
-    /// A host name, perhaps with a path.
+    /// A host name with an optional path.
     Site,
     /// A database.
     Database,
     /// A backend.
     Backend,
-    /// The answer to a real request.
+    /// The response to a real request.
     Answer,
 }
 
 impl Link {
-    /// A link that works.
+    /// Creates a link without a fault.
     pub fn new(part: Part, name: impl ToString, detail: impl Into<String>) -> Self {
         Self { part, name: name.to_string(), detail: detail.into(), fault: None }
     }
 
-    /// The same link, broken if there is a reason.
+    /// Sets the link's fault. `None` marks the link as working.
     #[must_use]
     pub fn with_fault(self, fault: Option<String>) -> Self {
         Self { fault, ..self }
@@ -118,13 +118,13 @@ impl Link {
 }
 
 impl Chain {
-    /// Its links of one kind.
+    /// Returns the links of one kind.
     pub fn links_of_kind(&self, part: Part) -> impl Iterator<Item = &Link> {
         self.links.iter().filter(move |link| link.part == part)
     }
 }
 
-/// Which part of a chain is asked for.
+/// Selects the part of a request chain to return.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ChainQuery {
     /// Only the site of this host name.

@@ -1,4 +1,4 @@
-//! Segments: what one server has of a further network.
+//! Segments: the part of an additional network that exists on one server.
 
 use crate::{
     network::{ipv6::Prefix, wireguard::PublicKey},
@@ -12,69 +12,69 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Names of the bridges of further networks begin so.
+/// The prefix of the bridge names of additional networks.
 pub const SEGMENT_PREFIX: &str = "rn";
-/// Names of their tunnels begin so.
+/// The prefix of the tunnel interface names of additional networks.
 pub const SEGMENT_TUNNEL_PREFIX: &str = "rt";
 
-/// A further network's part on one server: a bridge of its own, and how its containers on other servers are reached.
+/// An additional network's part on one server: a bridge, and the uplink to the network's containers on other servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Segment {
-    /// The network's number: names its links here.
+    /// The network's number, which appears in the names of its interfaces.
     pub number: u32,
-    /// Addresses of the whole network.
+    /// The address range of the whole network.
     pub range: ipnet::Ipv4Net,
-    /// Those of containers here: all, or this server's slice.
+    /// The addresses of containers on this server: the whole range, or this server's slice of it.
     pub subnet: ipnet::Ipv4Net,
     /// The network's IPv6 subnet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Prefix>,
-    /// Longest packet in bytes; found out when absent.
+    /// The MTU in bytes. It is detected if absent.
     #[serde(default)]
     pub mtu: Option<u32>,
-    /// How other servers' containers are reached.
+    /// The uplink to containers on other servers.
     pub beyond: Uplink,
-    /// Who connects to whom from this network to another, or from there to here.
+    /// The rules for connections between this network and others, in both directions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crossings: Vec<CrossNetworkRule>,
 }
 
-/// Whether containers of one network may connect to those of another.
+/// A rule that allows or denies connections from one network to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Crossing")]
 pub struct CrossNetworkRule {
-    /// They may; or what another one allows is refused.
+    /// Whether the connections are allowed. If false, they are denied even if another rule allows them.
     pub allowed: bool,
-    /// Addresses of who connects.
+    /// The source addresses.
     pub from: ipnet::Ipv4Net,
-    /// Addresses of who is connected to.
+    /// The destination addresses.
     pub to: ipnet::Ipv4Net,
-    /// Only this port.
+    /// Limits the rule to this port.
     #[serde(default)]
     pub port: Option<(Protocol, u16)>,
 }
 
-/// How containers of a network on other servers are reached.
+/// The way in which a segment reaches the network's containers on other servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Beyond")]
 pub enum Uplink {
-    /// Not at all.
+    /// Containers on other servers are not reachable.
     Nowhere,
-    /// By a physical LAN. Such a segment has no bridge.
+    /// A physical LAN connects the containers. Such a segment has no bridge.
     Lan(Lan),
-    /// By frames in packets to the server of each.
+    /// A tunnel carries Ethernet frames to each container's server.
     Tunnel {
-        /// Own underlay address.
+        /// This server's underlay address.
         local: IpAddr,
-        /// The server of each container.
+        /// The underlay address of each remote container's server.
         remotes: BTreeMap<Ipv4Addr, IpAddr>,
     },
-    /// By routes to the server of each slice.
+    /// Static routes point to the server of each slice.
     Routes(BTreeMap<ipnet::Ipv4Net, IpAddr>),
-    /// By routes to the server of each slice, which the servers tell each other.
+    /// The servers announce the routes to their slices over BGP.
     Announced(BgpSpeaker),
-    /// By an encrypted link to the server of each slice.
+    /// A WireGuard link connects to the server of each slice.
     Encrypted(BTreeMap<ipnet::Ipv4Net, EncryptedPeer>),
 }
 
@@ -82,40 +82,41 @@ pub enum Uplink {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Keeper")]
 pub struct EncryptedPeer {
-    /// Its underlay address.
+    /// The peer's underlay address.
     pub address: IpAddr,
-    /// Who it is: only its own private key fits.
+    /// The peer's public key, which authenticates it.
     #[schemars(with = "String")]
     pub key: PublicKey,
 }
 
-/// With whom a server speaks of its routes (BGP).
+/// A server's BGP settings and peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Speaker")]
 pub struct BgpSpeaker {
-    /// Own underlay address, by which others know it.
+    /// This server's underlay address, which identifies it to its peers.
     pub address: Ipv4Addr,
-    /// The autonomous system that it and the other servers are in.
+    /// The autonomous system number that all servers share.
     pub number: u32,
-    /// Underlay addresses of other servers, and whether this one passes on to them what others say.
+    /// The underlay addresses of peer servers, each with whether this server reflects routes to it.
     pub servers: BTreeMap<Ipv4Addr, bool>,
     /// Routers outside the cluster.
     pub routers: BTreeSet<Router>,
 }
 
 impl Segment {
-    /// Its bridge. The address is the same on every server that has the same subnet: each is the gateway of its own containers.
+    /// Returns the segment's bridge. Servers with the same subnet use the same bridge address, because each is the gateway only
+    /// for its own containers.
     pub fn bridge(&self) -> Bridge {
         let address = Ipv4Addr::from(u32::from(self.subnet.network()).saturating_add(1));
         Bridge { name: format!("{SEGMENT_PREFIX}{:x}", self.number), address, subnet: self.subnet }
     }
 
-    /// The physical LAN that it is on.
+    /// Returns the physical LAN that the segment is on, if any.
     pub const fn lan(&self) -> Option<&Lan> {
         if let Uplink::Lan(lan) = &self.beyond { Some(lan) } else { None }
     }
 
-    /// Interface name of its tunnel.
+    /// Returns the name of the segment's tunnel interface.
     pub fn tunnel(&self) -> String {
         format!("{SEGMENT_TUNNEL_PREFIX}{:x}", self.number)
     }
@@ -126,8 +127,7 @@ impl Segment {
 pub struct Bridge {
     /// Interface name.
     pub name: String,
-    /// Its address: gateway and DNS server.
+    /// The bridge's address, which is the pods' gateway and DNS server.
     pub address: Ipv4Addr,
-    /// The subnet.
     pub subnet: ipnet::Ipv4Net,
 }

@@ -1,6 +1,6 @@
-//! A WireGuard link of one server as it must be: the value that the `net` driver makes the kernel equal to.
+//! The desired state of a server's WireGuard link, which the `net` driver applies to the kernel.
 //!
-//! The private key is no part of it: each server makes its own and keeps it, and only [`PublicKey`] leaves it.
+//! It does not include the private key. Each server generates its own, and only the [`PublicKey`] leaves the server.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ipnet::IpNet;
@@ -12,17 +12,18 @@ use std::{
     str::FromStr,
 };
 
-/// UDP port that WireGuard links listen on where nothing else is said, as in its documentation.
+/// The default UDP port of WireGuard links, as in WireGuard's documentation.
 pub const PORT: u16 = 51820;
 /// Bytes that WireGuard adds to a packet over IPv4: IPv4 20, UDP 8, its own header 16, the cipher's tag 16.
 pub const OVERHEAD_V4: u32 = 60;
-/// The same over IPv6, whose header has 40 bytes.
+/// The bytes that WireGuard adds to a packet over IPv6, whose header has 40 bytes.
 pub const OVERHEAD_V6: u32 = 80;
 
-/// Addresses between which tunnels go by encrypted links. They are for measuring devices (RFC 2544), so no machine beyond has one.
+/// The range of the servers' addresses inside the WireGuard mesh, which tunnels use as their endpoints. It is reserved for
+/// benchmarking (RFC 2544), so no external machine uses it.
 pub const TUNNEL_RANGE: &str = "198.18.0.0/16";
 
-/// That of a server.
+/// Returns the address in [`TUNNEL_RANGE`] of the server with this number.
 pub const fn tunnel_address(number: u16) -> Ipv4Addr {
     let [high, low] = number.to_be_bytes();
     Ipv4Addr::new(198, 18, high, low)
@@ -33,31 +34,32 @@ pub const fn tunnel_address(number: u16) -> Ipv4Addr {
 pub struct WireGuardLink {
     /// Interface name, 15 bytes at most.
     pub name: String,
-    /// UDP port that it listens on, at all addresses of the server.
+    /// The UDP port to listen on, at all addresses of the server.
     pub listen_port: u16,
-    /// Its own addresses, each with the length of its subnet.
+    /// The interface's addresses, each with its prefix length.
     pub addresses: Vec<IpNet>,
-    /// Longest packet that passes it, in bytes: that of the way between servers, less [`OVERHEAD_V4`] or [`OVERHEAD_V6`].
+    /// The MTU in bytes: the path MTU between the servers, minus [`OVERHEAD_V4`] or [`OVERHEAD_V6`].
     pub mtu: u32,
-    /// Who is at the other end.
     pub peers: Vec<WireGuardPeer>,
 }
 
-/// A server that a link leads to.
+/// A server at the other end of a WireGuard link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireGuardPeer {
-    /// Who it is: nobody without the private key that belongs to it can speak for it.
+    /// The public key that authenticates the peer.
     pub public_key: PublicKey,
-    /// Where it is reached at first. It may move: where it was last heard from counts. None if it can only call us.
+    /// The peer's initial address. WireGuard then follows the address that it last received from. `None` if the peer must open
+    /// the connection.
     pub endpoint: Option<SocketAddr>,
-    /// What is sent to it and may come from it. Each subnet belongs to one peer; of several that contain an address the smallest counts.
+    /// The allowed IPs: the subnets that are routed to the peer and accepted from it. Each subnet belongs to one peer, and the
+    /// longest prefix wins.
     pub allowed: Vec<IpNet>,
-    /// Seconds between packets that keep a way through a NAT open. None: nothing is sent while there is nothing to say.
+    /// The seconds between keep-alive packets, which hold a NAT mapping open. With `None`, an idle link sends nothing.
     pub keep_alive: Option<u16>,
 }
 
 impl WireGuardLink {
-    /// What cannot be, as a sentence: a peer or a subnet that is there twice.
+    /// Returns an error message if a peer or a subnet appears twice.
     pub fn validate(&self) -> Option<String> {
         let (mut peers, mut subnets) = (BTreeMap::new(), BTreeMap::new());
         for (number, peer) in self.peers.iter().enumerate() {

@@ -1,11 +1,11 @@
-//! Names people type and identifiers the cluster makes.
+//! User-chosen names and cluster-generated identifiers.
 
 use crate::error::{Error, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, sync::Arc};
 
-/// What [`Name::parse`] takes, as part of a regular expression.
+/// Expands to the regular expression for the names that [`Name::parse`] accepts.
 macro_rules! label {
     () => {
         "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -14,7 +14,7 @@ macro_rules! label {
 
 /// A DNS label: 1 to 63 of `a-z 0-9 -`, beginning and ending with a letter or digit (RFC 1123, section 2.1).
 ///
-/// Servers, containers, jobs, networks and every other noun a user names carry one.
+/// Servers, containers, jobs, networks and all other user-named resources have such a name.
 // Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
@@ -25,7 +25,7 @@ pub struct Name(Arc<str>);
 pub const NAME_MAX: usize = 63;
 
 impl Name {
-    /// Parses a name typed for a `what` ("container", "server"), which only serves the error message.
+    /// Parses a name. `what` is the kind of object, such as "container" or "server", and appears only in the error message.
     pub fn parse(what: &str, text: &str) -> Result<Self> {
         let ok = !text.is_empty()
             && text.len() <= NAME_MAX
@@ -41,7 +41,6 @@ impl Name {
         }
     }
 
-    /// The label as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -85,9 +84,9 @@ impl std::borrow::Borrow<str> for Name {
     }
 }
 
-/// Identifies one instance of a pod for ever: never used again, not even for the same slot. Printed as lower-case hex.
+/// Identifies one instance of a pod. An id is never reused, not even for the same slot. It is printed as lower-case hex.
 ///
-/// Kernel objects of the instance (network namespace, link, cgroup, directory) carry it in their names.
+/// The names of the instance's network namespace, link, cgroup and directory contain the id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(extend("pattern" = "^[0-9a-f]{1,16}$"))]
@@ -125,12 +124,13 @@ impl From<InstanceId> for String {
     }
 }
 
-/// A container's name as docker's notes have it (`My_db`, `web.1`) as it is here (`my-db`, `web-1`): names of containers are names of hosts.
+/// Converts a Docker-style container name (`My_db`, `web.1`) to a DNS label (`my-db`, `web-1`), because container names are also
+/// host names.
 pub fn host_label(text: &str) -> String {
     text.chars().map(|letter| if matches!(letter, '_' | '.') { '-' } else { letter.to_ascii_lowercase() }).collect()
 }
 
-/// What a user types to mean a container: `c1`, `s2:c1`, `web/3` or `s2:web/3`.
+/// A reference to a container, as a user types it: `c1`, `s2:c1`, `web/3` or `s2:web/3`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(extend("pattern" = concat!("^(", label!(), ":)?[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?(/[1-9][0-9]{0,9})?$")))]
@@ -139,7 +139,7 @@ pub struct Target {
     pub server: Option<Name>,
     /// The container or job.
     pub name: Name,
-    /// The slot behind the slash: present for an instance of a job, counted from 1.
+    /// The slot number after the slash, counted from 1. Present for an instance of a job.
     pub slot: Option<u32>,
 }
 

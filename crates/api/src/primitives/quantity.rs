@@ -49,7 +49,8 @@ impl FromStr for Bytes {
     }
 }
 
-/// `digits` (with at most one point) times `unit`, exactly, or nothing when malformed or too large for 64 bits.
+/// Multiplies the decimal number `digits` by `unit` exactly. Returns `None` if the number is malformed or the result exceeds 64
+/// bits.
 fn scale_decimal(digits: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
     let plain = |s: &str| !s.is_empty() && s.len() <= 15 && s.bytes().all(|b| b.is_ascii_digit());
@@ -104,15 +105,12 @@ impl fmt::Display for Cpu {
 pub struct Span(pub u64);
 
 impl Span {
-    /// So many seconds.
     pub const fn seconds(seconds: u64) -> Self {
         Self(seconds * 1000)
     }
-    /// So many milliseconds.
     pub const fn millis(millis: u64) -> Self {
         Self(millis)
     }
-    /// As the standard library's duration.
     pub const fn duration(self) -> Duration {
         Duration::from_millis(self.0)
     }
@@ -127,7 +125,8 @@ impl FromStr for Span {
     }
 }
 
-/// The sum of `1m30s`, in milliseconds. A number alone is seconds, and stands alone.
+/// Parses a duration such as `1m30s` into milliseconds. A number without a unit means seconds, and cannot be combined with other
+/// parts.
 fn parse_duration_ms(text: &str) -> Option<u64> {
     let (mut rest, mut sum) = (text, 0_u64);
     loop {
@@ -166,21 +165,21 @@ impl fmt::Display for Span {
 }
 
 /// A point in time: milliseconds since 1970-01-01 UTC; in JSON just that number.
-// Always handed in, never read here.
+// Callers always pass the time in. This crate never reads the clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Default, Debug, JsonSchema)]
 #[serde(transparent)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// From a date and a time of day with their zone, as RFC 3339 writes them. None when the text is none, or from before 1970.
+    /// Parses an RFC 3339 timestamp. Returns `None` if the text is invalid or the time is before 1970.
     pub fn parse(text: &str) -> Option<Self> {
         text.parse::<jiff::Timestamp>().ok().and_then(|at| u64::try_from(at.as_millisecond()).ok()).map(Self)
     }
-    /// How long after `earlier` this is; zero if it is not.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
     }
-    /// This much later.
+    /// Returns this time plus `span`.
     #[must_use]
     pub const fn after(self, span: Span) -> Self {
         Self(self.0.saturating_add(span.0))

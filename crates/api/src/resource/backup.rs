@@ -1,4 +1,4 @@
-//! Backups: what is saved, where to, and how often.
+//! The backup resource: its subject, repository, schedule and retention.
 
 use super::{Resource, Secret};
 use crate::{
@@ -8,18 +8,18 @@ use crate::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The shortest and longest value of each duration.
+/// The allowed range of each duration setting.
 const DURATION_RANGE: std::ops::RangeInclusive<Span> = Span::seconds(1)..=Span::seconds(366 * 86_400);
 
-/// A schedule that saves data to a restic repository, and proves that it can be restored.
+/// A schedule that saves data to a restic repository and verifies it with test restores (proofs).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Backup {
-    /// What is saved.
+    /// The object to save.
     pub subject: Subject,
     /// The repository, as restic names it: `/path`, `sftp:user@host:/path` or `s3:https://host/bucket/path`.
     pub to: String,
-    /// The passphrase of the repository. Left out in a change, it stays as it was.
+    /// The repository's passphrase. If an update omits it, the current one is kept.
     #[serde(default)]
     pub passphrase: Secret,
     /// A private SSH key for SFTP, or an AWS credentials file for S3. Default: those of root on each server.
@@ -28,34 +28,34 @@ pub struct Backup {
     /// Host keys of the SFTP server, as lines of `known_hosts`.
     #[serde(default)]
     pub known_hosts: Option<String>,
-    /// Time between two runs. Default: a day.
+    /// The interval between runs. Default: a day.
     #[serde(default = "day")]
     pub every: Span,
-    /// Restore points that are kept. Default: 7.
+    /// The number of most recent restore points to keep. Default: 7.
     #[serde(default = "default_keep")]
     pub keep: u32,
     /// The last restore point of each of this many days is kept too. Days are in UTC, and those without a point do not count.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub keep_daily: u32,
-    /// The same for weeks, which begin on Monday.
+    /// The last restore point of each of this many weeks is kept too. Weeks start on Monday.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub keep_weekly: u32,
-    /// The same for months.
+    /// The last restore point of each of this many months is kept too.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub keep_monthly: u32,
-    /// Least time between two proofs. Default: every run is proven.
+    /// The minimum interval between test restores (proofs). Default: one after every run.
     #[serde(default)]
     pub prove_every: Span,
-    /// Commands that replace those of the containers' labels.
+    /// Hook commands that override those in the containers' labels.
     #[serde(default)]
     pub hooks: Hooks,
-    /// Longest time for a hook, a check, or a container's freeze. Default: five minutes.
+    /// The timeout for a hook, a check or a container's freeze. Default: five minutes.
     #[serde(default = "hook_timeout")]
     pub hook_timeout: Span,
-    /// Longest time for a run, a proof or a restore. Default: a day.
+    /// The timeout for a run, a proof or a restore. Default: a day.
     #[serde(default = "day")]
     pub timeout: Span,
-    /// The schedule starts nothing.
+    /// Whether scheduled runs are suspended.
     #[serde(default)]
     pub paused: bool,
 }
@@ -83,14 +83,14 @@ const fn hook_timeout() -> Span {
 pub struct Hooks {
     /// Runs before the data is captured.
     pub before: Option<String>,
-    /// Runs afterwards, also after a failure.
+    /// Runs after the data is captured, even if the capture failed.
     pub after: Option<String>,
-    /// Runs in the throw-away container of a proof, until it succeeds.
+    /// Runs in the temporary container of a test restore, and is retried until it succeeds.
     pub check: Option<String>,
 }
 
 impl Hooks {
-    /// The arguments of one command. None for `none`.
+    /// Converts a hook command to an argument list. Returns `None` for the command `none`.
     pub fn arguments(command: &str) -> Option<Vec<String>> {
         let shell = || ["/bin/sh", "-c", command].map(str::to_owned).to_vec();
         (command != "none").then(|| serde_json::from_str(command).unwrap_or_else(|_| shell()))
@@ -98,7 +98,7 @@ impl Hooks {
 }
 
 impl Backup {
-    /// One with every default, and without a passphrase.
+    /// Creates a backup with default settings and no passphrase.
     pub fn new(subject: Subject, to: String) -> Self {
         Self {
             subject,

@@ -1,4 +1,4 @@
-//! Configs: texts that containers are given as files.
+//! The config resource: text that is projected into containers as a file.
 
 use super::Resource;
 use crate::primitives::quantity::Bytes;
@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Largest text: it is sent to each server that has a container which is given it, whole, with everything else that server is told.
+/// The maximum size of a config. The whole text is sent in the assignment of every server that runs a container which uses it.
 const TEXT_MAX: usize = 1 << 20;
 
-/// A text that containers are given as a file. When it changes, they have the new one within a second.
+/// Text that is projected into containers as a file. Containers see a change within a second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {

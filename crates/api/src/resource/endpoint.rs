@@ -1,4 +1,4 @@
-//! Endpoints: where services are found, by DNS and as a Consul is asked.
+//! The endpoint resource: service discovery through DNS and a Consul-compatible HTTP API.
 
 use super::Resource;
 use crate::{primitives::name::Name, spec::ImageRef};
@@ -6,35 +6,35 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-/// The image that the manager makes of its own program. Containers of ours run what they need of it.
+/// The name of the image that the manager builds from its own binary. Roost's own containers run from it.
 pub const ROOST_IMAGE: &str = concat!("roost:", env!("CARGO_PKG_VERSION"));
 
-/// A container that answers DNS and Consul's HTTP API at an address that stays. All endpoints of a cluster know the same.
+/// A container that serves DNS and Consul's HTTP API at a fixed address. All endpoints of a cluster serve the same data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Endpoint {
-    /// The server it is on.
+    /// The server that the endpoint runs on.
     pub server: Name,
-    /// Its address, in the container subnet of that server.
+    /// The endpoint's address, in that server's container subnet.
     pub address: Ipv4Addr,
-    /// A Consul that people have already, which it exchanges services with: one of its agents, as in `http://192.0.2.7:8500`. Default: none.
+    /// The URL of an agent of an existing Consul cluster to exchange services with, as in `http://192.0.2.7:8500`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consul: Option<String>,
-    /// How it authenticates with that agent.
+    /// The credentials for that Consul agent.
     #[serde(default, skip_serializing_if = "ConsulAccess::is_empty")]
     pub access: ConsulAccess,
-    /// What it runs. The manager makes it when it is needed.
+    /// The endpoint's image. The manager builds it on demand.
     #[serde(default = "default_image")]
     pub image: ImageRef,
 }
 
-/// The ACL token and the TLS settings for an agent of Consul.
+/// The ACL token and TLS settings for connecting to a Consul agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsulAccess {
     /// The secret that holds the ACL token.
     pub token: Option<Name>,
-    /// For `https`: certificates of the authorities that are trusted, as PEM.
+    /// For `https`: the trusted CA certificates, as PEM.
     pub authority: Option<String>,
     /// For `https`: the name in the agent's certificate. Default: the host of its URL.
     pub server_name: Option<String>,
@@ -73,13 +73,13 @@ fn default_image() -> ImageRef {
 }
 
 impl Endpoint {
-    /// One that is to be made.
+    /// Creates an endpoint with the default image and no Consul agent.
     pub fn new(server: Name, address: Ipv4Addr) -> Self {
         Self { server, address, consul: None, access: ConsulAccess::default(), image: default_image() }
     }
 }
 
-/// Host and port of an agent of Consul.
+/// Returns the `host:port` of a Consul agent's URL, or `None` if the URL is invalid.
 pub fn consul_agent_address(url: &str) -> Option<&str> {
     let at = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.trim_end_matches('/');
     let (host, port) = at.rsplit_once(':')?;

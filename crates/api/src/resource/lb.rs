@@ -18,48 +18,50 @@ use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
 /// The port of the statistics page in a balancer's container.
 pub const STATISTICS_PORT: u16 = 8404;
-/// HAProxy's runtime API and its peer port follow it, on the container's loopback.
+/// The ports that a load balancer uses itself: the statistics port, then HAProxy's runtime API and peer port on the container's
+/// loopback.
 const RESERVED_PORTS: std::ops::RangeInclusive<u16> = STATISTICS_PORT..=STATISTICS_PORT + 2;
-/// HAProxy's round robin takes 4,095 servers.
+/// The maximum number of backends. HAProxy's round robin supports 4,095 servers.
 const BACKENDS_MAX: usize = 4_000;
-/// HAProxy has up to 64 threads in a group.
+/// The maximum number of workers. HAProxy supports up to 64 threads in a group.
 const WORKERS_MAX: u8 = 64;
 
 /// A load balancer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Lb {
-    /// The program that balances.
+    /// The load-balancing engine.
     pub engine: Engine,
-    /// The servers it runs on. Empty: it moves when its server is lost, and its ports are published on every server.
+    /// The servers that the load balancer runs on. If empty, it moves when its server is lost, and its ports are published on
+    /// every server.
     pub servers: Vec<Name>,
-    /// An image of the engine. The kernel needs none.
+    /// The engine's image. The kernel engine needs none.
     pub image: Option<ImageRef>,
-    /// What it balances.
+    /// The kind of traffic to balance.
     pub protocol: Traffic,
-    /// The port it listens on, from 1. HTTPS is at 443.
+    /// The listening port, from 1. HTTPS always uses 443.
     pub port: u16,
-    /// The host name it is for.
+    /// The host name that the load balancer serves.
     pub url: Option<String>,
     /// How a backend is chosen: one of the engine's modes. Default: round robin.
     pub mode: Option<String>,
-    /// `[name:]host:port`, `service:name[:port]` or `job:name[:port]`, each with an optional `=weight`. All may begin with
-    /// `https://`, `grpc://` or `grpcs://`.
+    /// The backends: `[name:]host:port`, `service:name[:port]` or `job:name[:port]`, each with an optional `=weight`. All may
+    /// start with `https://`, `grpc://` or `grpcs://`.
     #[schemars(with = "Vec<String>")]
     pub backends: Vec<Backend>,
     /// For HAProxy: a path that backends must answer with 200 to 399. Default: they must accept a connection.
     pub check: Option<String>,
-    /// For HAProxy: tell backends the client's address by the PROXY protocol, version 2.
+    /// For HAProxy: send the client's address to backends with version 2 of the PROXY protocol.
     pub proxy_protocol: bool,
-    /// Its certificate.
+    /// The load balancer's certificate and key.
     pub tls: Option<Tls>,
-    /// A certificate that waits for its key.
+    /// A new certificate whose key has not been supplied yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_certificate: Option<Arc<str>>,
-    /// A key that waits for its certificate.
+    /// A new key whose certificate has not been supplied yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_key: Option<Secret>,
-    /// The CA that issues its certificate.
+    /// The ACME CA that issues the certificate.
     pub acme: Option<Acme>,
     /// Worker processes or threads, 1 to 64. Default: one for each core.
     pub workers: Option<u8>,
@@ -67,9 +69,9 @@ pub struct Lb {
     pub resolvers: Vec<Ipv4Addr>,
     /// Write a log line for each request.
     pub log: bool,
-    /// Ports of its servers that lead to it.
+    /// The ports that are published on the load balancer's servers.
     pub publish: Vec<PublishedPort>,
-    /// A floating IP in front of its servers.
+    /// A floating IP in front of the load balancer's servers.
     pub vip: Option<Vip>,
     /// Headers, timeouts, trusted proxies and TLS to the backends.
     #[serde(skip_serializing_if = "HttpOptions::is_empty")]
@@ -79,7 +81,7 @@ pub struct Lb {
     pub strip_prefix: Option<String>,
 }
 
-/// The program that balances.
+/// A load-balancing engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "LbEngine")]
@@ -93,21 +95,21 @@ pub enum Engine {
     L4,
 }
 
-/// What a balancer spreads.
+/// The kind of traffic that a load balancer distributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Traffic {
-    /// Requests.
+    /// HTTP requests.
     #[default]
     Http,
-    /// Connections.
+    /// TCP connections.
     Tcp,
-    /// Flows of datagrams.
+    /// UDP flows.
     Udp,
 }
 
 impl Engine {
-    /// As people type it.
+    /// Returns the name that users type.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy",
@@ -116,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// Its modes, the default first.
+    /// Returns the engine's balancing modes, the default first.
     pub const fn modes(self) -> &'static [&'static str] {
         match self {
             Self::Haproxy => &["roundrobin", "leastconn", "source"],
@@ -127,27 +129,27 @@ impl Engine {
 }
 
 impl Lb {
-    /// The mode in force.
+    /// Returns the configured balancing mode, or the engine's default.
     pub fn mode(&self) -> &str {
         self.mode.as_deref().unwrap_or(self.engine.modes()[0])
     }
 
-    /// Its host name with its certificate.
+    /// Returns the host name with its certificate settings.
     pub fn front(&self) -> Frontend<'_> {
         Frontend { host: self.url.as_deref(), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 
-    /// Whether it has a certificate, or will have one.
+    /// Whether the load balancer has a certificate, or will have one.
     pub const fn is_secure(&self) -> bool {
         self.tls.is_some() || self.acme.is_some() || self.next_certificate.is_some() || self.next_key.is_some()
     }
 
-    /// The protocol that all its backends speak.
+    /// Returns the protocol of the backends, which is the same for all of them.
     pub fn scheme(&self) -> Scheme {
         self.backends.first().map(|backend| backend.scheme).unwrap_or_default()
     }
 
-    /// Complaints about its HTTP options, and about the schemes and paths of its backends.
+    /// Returns the validation errors in the HTTP options and in the backends' schemes and paths.
     fn validate_http(&self) -> Vec<String> {
         let (scheme, http) = (self.scheme(), &self.http);
         let timeouts =
@@ -180,7 +182,7 @@ impl Lb {
         out
     }
 
-    /// Settings that its engine does not have.
+    /// Returns an error message for each setting that the engine does not support.
     fn unsupported_settings(&self) -> impl Iterator<Item = &'static str> {
         let (haproxy, nginx, l4) = (self.engine == Engine::Haproxy, self.engine == Engine::Nginx, self.engine == Engine::L4);
         let http = self.protocol == Traffic::Http;

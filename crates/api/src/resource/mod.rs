@@ -1,7 +1,7 @@
-//! Nouns: things that people make by name, see, change and delete, and that are one file on each floor.
+//! Resources: named objects that users create, show, change and delete. Each kind has one file in each layer of the workspace.
 //!
-//! From the list in [`nouns!`](crate::nouns) follow their keys in the store, their place in the snapshot, the paths of the API and its
-//! description, events, and what their commands have in common.
+//! The list in [`resources!`](crate::resources) generates their store keys, their entries in the cluster state, their API paths
+//! and descriptions, their events and the common parts of their commands.
 
 pub mod backup;
 mod config;
@@ -49,8 +49,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
-/// The list of nouns: calls a macro with the word for each, which is also what its module is called, its spec in this module, the word for
-/// several, and what it is.
+/// The list of resource kinds. Invokes the macro `$then` with one entry per kind: its name (also its module's name), its spec
+/// type in this module, its plural and a description.
 #[macro_export]
 macro_rules! resources {
     ($then:ident) => {
@@ -72,29 +72,30 @@ macro_rules! resources {
     };
 }
 
-/// Encrypts a value for the store.
+/// A function that encrypts a value for the store.
 pub type Seal<'a> = &'a dyn Fn(&[u8]) -> String;
 
-/// What every noun says of itself. Functions of the value alone: what others have to do with it is decided in `plan`.
+/// The behaviour that all resource specs share. These methods depend only on the spec itself. Logic that involves other objects
+/// is in the `plan` crate.
 pub trait Resource: Clone {
-    /// Everything that is wrong with it, a sentence each.
+    /// Returns all validation errors, one message each.
     fn validate(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Its secrets, each under a key that stays the same from version to version.
+    /// Returns the spec's secrets, each under a key that is stable across versions of the spec.
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
         Vec::new()
     }
 
-    /// As it is stored: its secrets encrypted.
+    /// Returns the spec with its secrets encrypted, ready to be stored.
     #[must_use]
     fn sealed(mut self, seal: Seal<'_>) -> Self {
         self.secrets().into_iter().for_each(|(_, secret)| *secret = secret.clone().sealed(seal));
         self
     }
 
-    /// As people may see it: without its secrets.
+    /// Returns a copy without secrets, which is safe to show to users.
     #[must_use]
     fn redacted(&self) -> Self {
         let mut shown = self.clone();
@@ -102,7 +103,7 @@ pub trait Resource: Clone {
         shown
     }
 
-    /// In the place of an earlier version: secrets that are left out here stay as they were.
+    /// Fills in the secrets that this spec omits from the previous version, `before`.
     #[must_use]
     fn inherit_secrets(mut self, before: &Self) -> Self {
         let mut before = before.clone();
@@ -113,17 +114,17 @@ pub trait Resource: Clone {
         self
     }
 
-    /// Its published ports, if `roost publish` can change them.
+    /// Returns the published ports, if `roost publish` can change them.
     fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
         None
     }
 
-    /// Images that it is made from. The manager fills in their digests.
+    /// Returns the images that the resource uses. The manager fills in their digests.
     fn images(&mut self) -> Vec<&mut ImageRef> {
         Vec::new()
     }
 
-    /// Its size, if that says something about it.
+    /// Returns the size of the resource's content, for kinds where that is meaningful.
     fn size(&self) -> Option<Bytes> {
         None
     }
@@ -131,7 +132,7 @@ pub trait Resource: Clone {
 
 macro_rules! define {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
-        /// A noun as somebody asked for it, with its kind.
+        /// The spec of a resource, tagged with its kind.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
         #[serde(tag = "kind", content = "spec", rename_all = "snake_case")]
         #[allow(clippy::large_enum_variant, reason = "records are few, and shared")]
@@ -140,29 +141,28 @@ macro_rules! define {
         }
 
         impl Spec {
-            /// Its kind.
             pub const fn kind(&self) -> Kind {
                 match self { $(Self::$noun(_) => Kind::$noun),* }
             }
 
-            /// Everything that is wrong with it, a sentence each.
+            /// Returns all validation errors, one message each.
             pub fn validate(&self) -> Vec<String> {
                 match self { $(Self::$noun(spec) => spec.validate()),* }
             }
 
-            /// As it is stored: what is secret in it encrypted.
+            /// Returns the spec with its secrets encrypted, ready to be stored.
             #[must_use]
             pub fn sealed(self, seal: Seal<'_>) -> Self {
                 match self { $(Self::$noun(spec) => Self::$noun(spec.sealed(seal))),* }
             }
 
-            /// As people may see it: without what is secret.
+            /// Returns a copy without secrets, which is safe to show to users.
             #[must_use]
             pub fn redacted(&self) -> Self {
                 match self { $(Self::$noun(spec) => Self::$noun(spec.redacted())),* }
             }
 
-            /// In the place of another of its kind: what is secret in that, and left out here, stays.
+            /// Fills in the secrets that this spec omits from `before`, if that is of the same kind.
             #[must_use]
             pub fn inherit_secrets(self, before: &Self) -> Self {
                 match (self, before) {
@@ -171,22 +171,22 @@ macro_rules! define {
                 }
             }
 
-            /// Its secrets, each with what it is.
+            /// Returns the spec's secrets, each with a description.
             pub fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
                 match self { $(Self::$noun(spec) => spec.secrets()),* }
             }
 
-            /// Its published ports, if `roost publish` can change them.
+            /// Returns the published ports, if `roost publish` can change them.
             pub fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
                 match self { $(Self::$noun(spec) => spec.ports()),* }
             }
 
-            /// Images that it is made from.
+            /// Returns the images that the resource uses.
             pub fn images(&mut self) -> Vec<&mut ImageRef> {
                 match self { $(Self::$noun(spec) => spec.images()),* }
             }
 
-            /// Its size, if that says something about it.
+            /// Returns the size of the resource's content, for kinds where that is meaningful.
             pub fn size(&self) -> Option<Bytes> {
                 match self { $(Self::$noun(spec) => spec.size()),* }
             }
@@ -202,7 +202,7 @@ macro_rules! define {
 resources!(define);
 
 impl Spec {
-    /// The host names that it serves.
+    /// Returns the host names that a load balancer or web server serves, with their TLS settings.
     pub fn fronts(&self) -> Vec<frontend::https::Frontend<'_>> {
         match self {
             Self::Lb(lb) => vec![lb.front()],
@@ -211,7 +211,7 @@ impl Spec {
         }
     }
 
-    /// The floating IP that it is, or has.
+    /// Returns the floating IP of a `vip`, load balancer or web server.
     pub const fn floating_ip(&self) -> Option<&Vip> {
         match self {
             Self::Vip(vip) => Some(vip),
@@ -222,40 +222,40 @@ impl Spec {
     }
 }
 
-/// A noun as it is kept.
+/// A stored resource: its spec and metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Record {
-    /// Unique among those of its kind.
+    /// The name, which is unique within the kind.
     pub name: Name,
-    /// Counts its versions, from 1.
+    /// The version number, counted from 1.
     pub generation: u64,
-    /// When it was made.
+    /// When the resource was created.
     pub created: Timestamp,
-    /// When this version was made.
+    /// When this version was created.
     pub changed: Timestamp,
-    /// What was asked for.
+    /// The resource's kind and spec.
     #[serde(flatten)]
     pub spec: Spec,
-    /// Earlier versions of a config or secret, oldest first. Answers leave them out.
+    /// Earlier versions of a config or secret, oldest first. API responses omit them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
     pub history: Vec<Self>,
 }
 
 impl Record {
-    /// This version without the earlier ones.
+    /// Returns this version without the earlier ones.
     #[must_use]
     pub fn without_history(&self) -> Self {
         Self { name: self.name.clone(), spec: self.spec.clone(), history: Vec::new(), ..*self }
     }
 
-    /// As people may see it.
+    /// Returns a copy without secrets or history, which is safe to show to users.
     #[must_use]
     pub fn redacted(&self) -> Self {
         Self { spec: self.spec.redacted(), ..self.without_history() }
     }
 
-    /// Every encrypted value in it, those of earlier versions too.
+    /// Returns every encrypted value in the record, including those of earlier versions.
     pub fn sealed_values(&mut self) -> Vec<&mut Arc<str>> {
         let own = match &mut self.spec {
             Spec::Secret(secret) => vec![secret],
@@ -266,19 +266,19 @@ impl Record {
     }
 }
 
-/// A noun as people see it.
+/// A resource, as the API returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordView {
-    /// Itself, without what is secret.
+    /// The record, without secrets.
     #[serde(flatten)]
     pub record: Record,
-    /// Containers and jobs that use it.
+    /// The containers and jobs that use the resource.
     #[serde(default)]
     pub used_by: Vec<Name>,
-    /// Containers that it comes to.
+    /// The containers that the resource expands to.
     #[serde(default)]
     pub runs: Vec<ResourceContainer>,
-    /// Of a config or secret: the instances that could not be given its text or told of it, each with the reason.
+    /// For a config or secret: the instances that could not receive the content or be notified of a change, each with the reason.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub undelivered: std::collections::BTreeMap<String, String>,
     /// The health of a share or pool.
@@ -286,64 +286,62 @@ pub struct RecordView {
     pub health: Option<crate::volume::shared_health::StorageHealth>,
 }
 
-/// A container that a noun comes to, in short.
+/// A summary of one container that a resource expands to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Runs")]
 pub struct ResourceContainer {
-    /// Its name.
+    /// The container's name.
     pub name: Name,
-    /// Where it is.
+    /// The container's server.
     #[serde(default)]
     pub server: Option<Name>,
-    /// Its address in the cluster.
+    /// The container's address in the cluster network.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,
-    /// How it is, in one word, as in lists of containers.
+    /// The container's state, as shown in container lists.
     pub state: crate::view::InstanceState,
-    /// It runs, and its checks pass.
+    /// Whether the container is running and its checks pass.
     #[serde(default)]
     pub serves: bool,
-    /// What is wrong with it.
+    /// A description of the container's problem, if any.
     #[serde(default)]
     pub message: Option<String>,
 }
 
-/// Every record, by kind and name. Cheap to clone.
+/// All resource records, by kind and name. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Records(OrdMap<Kind, OrdMap<Name, Arc<Record>>>);
 
 impl Records {
-    /// Those of one kind, by name.
+    /// Returns the records of one kind, ordered by name.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Record>> {
         self.0.get(&kind).into_iter().flat_map(OrdMap::values)
     }
 
-    /// All of them, by kind and name.
+    /// Returns all records, ordered by kind and name.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.0.values().flat_map(OrdMap::values)
     }
 
-    /// Whether nothing was changed since the other was taken from this, or this from it.
+    /// Whether one collection is an unmodified clone of the other. This is a cheap pointer comparison.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }
 
-    /// One of them.
     pub fn get(&self, kind: Kind, name: &Name) -> Option<&Arc<Record>> {
         self.0.get(&kind)?.get(name)
     }
 
-    /// The managed service of this name, whatever its kind.
+    /// Returns the managed service with this name, whatever its kind.
     pub fn managed(&self, name: &Name) -> Option<&Arc<Record>> {
         Kind::MANAGED.iter().find_map(|kind| self.get(*kind, name))
     }
 
-    /// Puts one in, in the place of the one of its kind and name.
+    /// Inserts a record, replacing any with the same kind and name.
     pub fn insert(&mut self, record: Arc<Record>) {
         self.0.entry(record.spec.kind()).or_default().insert(record.name.clone(), record);
     }
 
-    /// Takes one out.
     pub fn remove(&mut self, kind: Kind, name: &Name) {
         if let Some(all) = self.0.get_mut(&kind) {
             all.remove(name);

@@ -1,4 +1,4 @@
-//! Pools: directories of several servers that make one replicated file system.
+//! The pool resource: directories on several servers that form one replicated file system.
 
 use super::{Resource, share::validate_path};
 use crate::{Error, Name};
@@ -6,25 +6,25 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, ops::Range, str::FromStr};
 
-/// The ports of pools are chosen from these.
+/// The range from which the ports of pools are allocated.
 pub const PORTS: Range<u16> = 7500..8000;
-/// Bricks of a GlusterFS replica set. With fewer there is no majority, and a partition splits the brain.
+/// The number of bricks in a GlusterFS replica set. With fewer there is no majority, and a partition causes split brain.
 pub const REPLICA_SET_SIZE: usize = 3;
-/// Most parts of a pool.
+/// The maximum number of parts in a pool.
 const PARTS_MAX: usize = 60;
 
 /// A GlusterFS or MooseFS file system that volumes are created in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pool {
-    /// Which file system it is.
+    /// The pool's file system.
     #[serde(rename = "type")]
     pub kind: PoolType,
-    /// Copies of each file. GlusterFS: 3, or 2 with every third part as an arbiter.
+    /// The number of copies of each file. For GlusterFS: 3, or 2 with every third part as an arbiter.
     pub replicas: u8,
-    /// GlusterFS: each three in a row are a replica set.
+    /// The pool's directories. For GlusterFS, each three consecutive parts form a replica set.
     pub parts: Vec<Part>,
-    /// The master of MooseFS, which the manager fills in.
+    /// The MooseFS master. The manager fills it in.
     #[serde(default)]
     pub master: Option<Master>,
 }
@@ -44,44 +44,44 @@ pub enum PoolType {
 #[schemars(rename = "PoolPart")]
 #[serde(deny_unknown_fields)]
 pub struct Part {
-    /// Its server.
+    /// The server that has the directory.
     pub server: Name,
-    /// Its directory. That of a new part must be empty or missing.
+    /// The directory's path. For a new part, it must be empty or not exist.
     pub path: String,
-    /// Its port, which identifies it. 0 asks for a new part.
+    /// The port that identifies the part. 0 requests a new part.
     #[serde(default)]
     pub port: u16,
-    /// It took the place of another part.
+    /// Whether this part replaced another.
     #[serde(default)]
     pub replacement: bool,
 }
 
-/// Where the master of MooseFS runs. Every other part has a metalogger.
+/// The location and ports of the MooseFS master. Every other part runs a metalogger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PoolMaster")]
 pub struct Master {
     /// The port of the part that has the metadata.
     pub part: u16,
-    /// Its port for metaloggers.
+    /// The master's port for metaloggers.
     pub loggers: u16,
-    /// Its port for chunk servers.
+    /// The master's port for chunk servers.
     pub chunks: u16,
-    /// Its port for clients.
+    /// The master's port for clients.
     pub clients: u16,
 }
 
-/// Asks for a new master.
+/// A request to promote a new MooseFS master.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PoolPromotion")]
 #[serde(deny_unknown_fields)]
 pub struct Promotion {
-    /// The old master's server, to confirm that it is off. The cluster cannot tell that from a partition.
+    /// The old master's server, named to confirm that it is off. The cluster cannot distinguish that from a partition.
     #[serde(default)]
     pub stopped: Option<Name>,
 }
 
 impl Pool {
-    /// Every port that it listens on, on any server.
+    /// Returns every port that the pool listens on, on any server.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.parts
             .iter()
@@ -113,7 +113,7 @@ impl Pool {
     }
 }
 
-/// How many servers these parts are on.
+/// Returns the number of distinct servers that these parts are on.
 pub fn count_servers(parts: &[Part]) -> usize {
     parts.iter().map(|part| &part.server).collect::<BTreeSet<_>>().len()
 }
@@ -125,7 +125,7 @@ impl Resource for Pool {
 }
 
 impl PoolType {
-    /// The driver of its volumes.
+    /// Returns the volume driver for this type of pool.
     pub const fn driver(self) -> crate::volume::Driver {
         match self {
             Self::Gluster => crate::volume::Driver::Gluster,

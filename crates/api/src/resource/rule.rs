@@ -1,40 +1,41 @@
-//! Rules: who reaches whom from one network to another. Without any, nobody does.
+//! The rule resource: allows or denies connections from one network to another. Without a rule, networks are isolated.
 
 use super::Resource;
 use crate::{primitives::name::Name, spec::Protocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Lets containers of one network connect to those of another, or keeps them from it. Answers always come back.
+/// Allows or denies connections from the containers of one network to those of another. Replies are always allowed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// What it does. Where several hold, `deny` does.
+    /// Whether to allow or deny. If several rules match, `deny` wins.
     pub action: Action,
-    /// The network of who connects; `default` is the cluster's own.
+    /// The source network. `default` is the cluster's default network.
     pub from: Name,
-    /// The network of who is connected to.
+    /// The destination network.
     pub to: Name,
-    /// Only this port. Default: all ports and protocols. UDP and ICMP then pass both ways, since they have no connections.
+    /// The destination port. Default: all ports and protocols. UDP and ICMP then pass in both directions, because they are
+    /// connectionless.
     #[serde(default)]
     pub port: Option<u16>,
-    /// What the port is of. Default: `tcp`.
+    /// The protocol of `port`. Default: `tcp`.
     #[serde(default)]
     pub protocol: Protocol,
 }
 
-/// What a rule does.
+/// The action of a network rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Lets through.
+    /// Allows the connections.
     Allow,
-    /// Keeps out what another rule lets through.
+    /// Denies connections that another rule allows.
     Deny,
 }
 
 impl Action {
-    /// As people write it.
+    /// Returns the name that users type.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",

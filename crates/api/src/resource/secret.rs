@@ -1,21 +1,21 @@
-//! Secrets: values that only the containers see that are given them.
+//! The secret resource: a value that only the containers which mount it can read.
 
 use super::{Resource, Seal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
-/// Largest value, in Base64.
+/// The maximum size of a value in bytes, after Base64 encoding.
 const VALUE_MAX: usize = 1 << 20;
 
-/// A value that only the containers see that are given it. It is encrypted wherever it is stored, and never given back.
+/// A value that only the containers which mount it can read. It is always stored encrypted, and the API never returns it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Secret {
-    /// The value, in Base64: at most 1 MiB of it. Answers leave it out.
+    /// The value in Base64, at most 1 MiB after encoding. Responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// The value as it is stored, encrypted by the manager. Requests and answers leave it out.
+    /// The stored value, encrypted by the manager. Requests and responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed: Option<Arc<str>>,
 }
@@ -40,7 +40,7 @@ impl Resource for Secret {
     }
 }
 
-/// Without its value.
+/// Omits the value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")

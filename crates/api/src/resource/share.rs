@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The port of Roost's nfs-ganesha. It is not 2049, where the package starts a server of its own.
+/// The port of Roost's nfs-ganesha. It differs from 2049, where the distribution's package starts its own server.
 pub const GANESHA_PORT: u16 = 7449;
 /// The port of the kernel's NFS server.
 const KERNEL_PORT: u16 = 2049;
@@ -23,25 +23,25 @@ pub struct Share {
     pub server: Name,
     /// The directory. It is created if it is missing.
     pub path: String,
-    /// The other servers that may use it.
+    /// The other servers that may use the share.
     #[serde(default)]
     pub clients: BTreeMap<Name, Access>,
-    /// Its export id, which the manager chooses.
+    /// The NFS export id, which the manager assigns.
     #[serde(default)]
     pub number: u16,
-    /// What its server found when the share was added. The manager fills it in.
+    /// The export settings detected on the server when the share was added. The manager fills them in.
     #[serde(default)]
     pub export: Export,
 }
 
-/// What a client does with a share.
+/// The kind of access that a client server has to a share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ShareAccess")]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
-    /// Its agent mounts the share, and its containers can use it.
+    /// The server's agent mounts the share, and its containers can use it.
     Mount,
-    /// Root on that server may connect with a client of their own.
+    /// Root on the server may connect with its own NFS client.
     Allow,
 }
 
@@ -49,19 +49,19 @@ pub enum Access {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ShareExport")]
 pub struct Export {
-    /// The kernel's NFS server was running, and is used instead of nfs-ganesha.
+    /// Whether the kernel's NFS server was already running, and is used instead of nfs-ganesha.
     pub kernel: bool,
     /// The mount point of the directory's file system. Nothing is exported while it is not mounted.
     pub disk: String,
 }
 
 impl Share {
-    /// Where its NFS server listens.
+    /// Returns the port of the share's NFS server.
     pub const fn port(&self) -> u16 {
         if self.export.kernel { KERNEL_PORT } else { GANESHA_PORT }
     }
 
-    /// Whether a server mounts it.
+    /// Whether this server mounts the share.
     pub fn is_mounted_on(&self, server: &Name) -> bool {
         self.server == *server || self.clients.get(server) == Some(&Access::Mount)
     }
@@ -82,7 +82,8 @@ pub fn overlap(one: &str, other: &str) -> bool {
     std::path::Path::new(one).starts_with(other) || std::path::Path::new(other).starts_with(one)
 }
 
-/// Why a directory cannot hold shared data. Paths go into configuration files that have no quoting.
+/// Returns an error message if the directory cannot hold shared data. Paths are written to configuration files that have no
+/// quoting.
 pub fn validate_path(path: &str) -> Option<String> {
     let is_plain =
         |word: &str| !["", ".", ".."].contains(&word) && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));

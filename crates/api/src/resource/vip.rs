@@ -6,26 +6,26 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// Most servers that share an address.
+/// The maximum number of servers that share a floating IP.
 const SERVERS_MAX: usize = 8;
 
-/// An address that keepalived moves to another server when its holder fails. It needs no manager for that.
+/// A floating IP, which keepalived moves to another server when its holder fails. Failover works without a manager.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "FloatingIp")]
 pub struct Vip {
     /// 2 to 8 servers on one link, the preferred holder first.
     pub servers: Vec<Name>,
-    /// A free address in their subnet.
+    /// A free address in the servers' subnet.
     pub address: Ipv4Addr,
     /// TCP ports that must accept connections on a server for it to hold the address.
     #[serde(default)]
     pub checks: Vec<std::num::NonZeroU16>,
-    /// What VRRP advertisements are authenticated with.
+    /// The password that authenticates VRRP advertisements.
     pub password: Secret,
     /// An image with keepalived and either BusyBox, or bash and iproute2.
     pub image: ImageRef,
-    /// Its virtual router id, which the manager chooses.
+    /// The virtual router id, which the manager assigns.
     #[serde(default)]
     pub router: u8,
 }

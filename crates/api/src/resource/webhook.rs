@@ -1,4 +1,4 @@
-//! Webhooks: URLs that events are sent to, after the Standard Webhooks convention.
+//! Webhooks: URLs that events are sent to, following the Standard Webhooks specification.
 
 use super::{Resource, Seal, Secret};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Stands for the parts of a URL that are not shown.
+/// The placeholder for the redacted part of a URL.
 const HIDDEN: &str = "/***";
 /// Longest URL, in bytes.
 const URL_MAX: usize = 2_048;
@@ -17,21 +17,22 @@ const URL_MAX: usize = 2_048;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Webhook {
-    /// The URL. It often contains a token, so answers show only its host, as in `https://example.org/***`. Sending that back keeps the URL.
+    /// The URL. It often contains a token, so responses show only its host, as in `https://example.org/***`. Sending that form
+    /// back keeps the stored URL.
     pub url: String,
-    /// The whole URL, encrypted by the manager. Requests leave it out.
+    /// The full URL, encrypted by the manager. Requests omit it.
     #[serde(default)]
     pub target: Secret,
-    /// The signing key of 24 to 64 bytes. Its value is what follows `whsec_`.
+    /// The signing key of 24 to 64 bytes. Its value is the part after `whsec_`.
     #[serde(default)]
     pub secret: Secret,
-    /// Which events: those of a kind (`job`), or of one thing (`job=web`). Empty: all.
+    /// Event filters: a kind (`job`) or one object (`job=web`). If empty, all events are sent.
     #[serde(default)]
     pub events: Vec<String>,
 }
 
 impl Webhook {
-    /// Whether it is sent this event. The name of a job also means its instances.
+    /// Whether the event passes the webhook's filters. A job's name also matches its instances.
     pub fn matches_event(&self, event: &Event) -> bool {
         let is_named = |name: &str| event.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.as_str() && name.is_none_or(is_named))
@@ -41,7 +42,7 @@ impl Webhook {
         self.events.iter().map(|text| text.split_once('=').map_or((text.as_str(), None), |(kind, name)| (kind, Some(name))))
     }
 
-    /// The URL without user, password, path and query.
+    /// Returns the URL without its user, password, path and query.
     fn redacted_url(&self) -> Option<String> {
         let (scheme, rest) = self.url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
         let host = rest.split(['/', '\\', '?', '#']).next()?.rsplit('@').next()?;
@@ -67,7 +68,7 @@ impl Resource for Webhook {
     }
 
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
-        // The key has the host in it, so a redacted URL keeps the whole one only while the host is the same.
+        // The secret's key contains the host, so a redacted URL keeps the stored full URL only while the host is unchanged.
         vec![(format!("the rest of the URL {}", self.url), &mut self.target), ("the signing secret".to_owned(), &mut self.secret)]
     }
 
@@ -79,36 +80,36 @@ impl Resource for Webhook {
     }
 }
 
-/// How deliveries to a webhook have gone since the manager started.
+/// A webhook's delivery statistics since the manager started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Deliveries {
-    /// Events that it accepted.
+    /// The number of events that the receiver accepted.
     pub delivered: u64,
-    /// Attempts that failed.
+    /// The number of failed attempts.
     pub failed: u64,
-    /// Events that were given up.
+    /// The number of events that were dropped without being delivered.
     pub dropped: u64,
-    /// When the last attempt was.
+    /// The time of the last attempt.
     pub attempted: Option<Timestamp>,
     /// Why the last attempt failed.
     pub error: Option<String>,
-    /// It answered 410 Gone, and is sent nothing until it is changed.
+    /// Whether the receiver responded with 410 Gone. Nothing more is sent until the webhook is changed.
     pub disabled: bool,
 }
 
 /// A webhook and its deliveries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookStatus {
-    /// Its name.
+    /// The webhook's name.
     pub name: Name,
-    /// Its deliveries.
+    /// The delivery statistics.
     #[serde(flatten)]
     pub deliveries: Deliveries,
 }
 
-/// What became of a test message.
+/// The result of sending a test message to a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookTest {
-    /// Why the receiver did not accept it.
+    /// The reason why the receiver did not accept the message, if it did not.
     pub error: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Web servers: many sites at one address, each led to where it is served.
+//! The web server resource: many sites at one address, each proxied to its backend.
 
 use super::{
     Acme, Backend, Resource, Secret, Tls,
@@ -16,73 +16,73 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, str::FromStr};
 
-/// What a redirect begins with, in the place of a backend.
+/// The prefix that marks a site's destination as a redirect instead of a backend.
 pub const REDIRECT: &str = "redirect:";
-/// Most sites of one.
+/// The maximum number of sites per web server.
 const SITES_MAX: usize = 5_000;
 
-/// An Nginx that leads each site to where it is served. Sites come and go while it runs, and no request fails by it.
+/// An Nginx that proxies each site to its backend. Sites can be added and removed while it runs, without failing any request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Webserver {
-    /// The server it is on, or the first of several.
+    /// The server that the web server runs on, or the first of several.
     pub server: Name,
-    /// All of its servers if it has several, beginning with `server`.
+    /// All of the servers, starting with `server`, if there are several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<Name>,
-    /// A floating IP in front of its servers.
+    /// A floating IP in front of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<super::Vip>,
     /// An image of Nginx. The manager fills in its digest.
     pub image: ImageRef,
-    /// Ports of its server that lead to its own: 80 for HTTP, 443 for HTTPS.
+    /// The published ports. Inside the container, HTTP is on port 80 and HTTPS on 443.
     #[serde(default)]
     pub publish: Vec<PublishedPort>,
-    /// Its sites by host name.
+    /// The sites, by host name.
     #[serde(default)]
     pub sites: BTreeMap<String, Site>,
-    /// Senders whose `X-Forwarded-For` and `X-Forwarded-Proto` every site believes.
+    /// The proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers every site trusts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxies: Vec<ipnet::IpNet>,
-    /// Write no log line for each request.
+    /// Disables the log line for each request.
     #[serde(default)]
     pub quiet: bool,
 }
 
-/// A site.
+/// One host name on a web server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Site {
-    /// Where it is served: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` and a URL or a
-    /// path. A backend may begin with `https://`, `grpc://` or `grpcs://`, and end with a path that replaces the site's. Empty: only `paths`
-    /// are served.
+    /// The site's destination: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` followed by a
+    /// URL or a path. A backend may start with `https://`, `grpc://` or `grpcs://`, and may end with a path that replaces the
+    /// site's. If empty, only `paths` are served.
     pub backend: String,
-    /// Paths that are served elsewhere, with all below them: `/api`.
+    /// Destinations for path prefixes such as `/api`. Each applies to the path and everything below it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub paths: BTreeMap<String, String>,
-    /// For HTTPS. Requests by HTTP are redirected there.
+    /// The certificate for HTTPS. HTTP requests are redirected to HTTPS.
     pub tls: Option<Tls>,
-    /// For HTTPS with a certificate that a CA issues.
+    /// The ACME CA that issues the certificate for HTTPS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme: Option<Acme>,
-    /// Largest body of a request. Default: no limit.
+    /// The maximum size of a request body. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_body: Option<Bytes>,
-    /// Requests a second from one client address; further ones get status 429. Default: no limit.
+    /// The maximum requests per second from one client address. Further requests get status 429. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<std::num::NonZeroU16>,
     /// Users for basic authentication, as an htpasswd file. Default: no authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<Secret>,
-    /// Headers, timeouts and trusted proxies of the whole host name, and TLS to its own backend.
+    /// The headers, timeouts and trusted proxies for the whole host name, and the TLS options for `backend`.
     #[serde(skip_serializing_if = "HttpOptions::is_empty")]
     pub http: HttpOptions,
-    /// Options of single `paths`. Their headers and timeouts apply on top of those of the host name.
+    /// Options for individual `paths`. Their headers and timeouts override those of the host name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub path_http: BTreeMap<String, HttpOptions>,
 }
 
-/// What answers the requests for a path.
+/// The destination of the requests for a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// A backend.
@@ -143,23 +143,23 @@ impl Resource for Webserver {
 }
 
 impl Site {
-    /// Its host name with its certificate.
+    /// Returns the host name with the site's certificate settings.
     pub fn front<'a>(&'a self, host: &'a str) -> Frontend<'a> {
         Frontend { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 
-    /// Each path with its destination as it was typed. The path of the whole site is empty.
+    /// Returns each path with its unparsed destination. The empty path stands for the whole site.
     pub fn routes(&self) -> impl Iterator<Item = (&str, &str)> {
         let whole = (!self.backend.is_empty() || self.paths.is_empty()).then_some(("", self.backend.as_str()));
         whole.into_iter().chain(self.paths.iter().map(|(path, to)| (path.as_str(), to.as_str())))
     }
 
-    /// The same, parsed.
+    /// Returns each path with its parsed destination, and skips invalid destinations.
     pub fn destinations(&self) -> impl Iterator<Item = (&str, Destination)> {
         self.routes().filter_map(|(path, to)| Some((path, to.parse().ok()?)))
     }
 
-    /// The options in force for a path. The path of the whole site is empty.
+    /// Returns the effective options for a path. The empty path stands for the whole site.
     pub fn options(&self, path: &str) -> HttpOptions {
         match self.path_http.get(path) {
             _ if path.is_empty() => self.http.clone(),
@@ -168,7 +168,7 @@ impl Site {
         }
     }
 
-    /// Complaints about options, and about destinations that cannot work.
+    /// Returns the validation errors in the HTTP options, and an error for each destination that cannot work.
     fn validate_http(&self, host: &str) -> Vec<String> {
         let mut schemes = BTreeMap::new();
         let mut out = Vec::new();

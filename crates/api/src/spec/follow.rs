@@ -1,13 +1,13 @@
-//! How a job follows its image's tag.
+//! The settings of a job that follows its image's tag.
 
 use crate::primitives::quantity::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A job is upgraded whenever the tag of its image leads to another digest.
+/// Settings for upgrading a job whenever its image's tag points to a new digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Follow {
-    /// How often the registry of a pulled image is asked.
+    /// How often the registry of a pulled image is polled.
     pub every: Span,
     /// The monitor time of these upgrades. Default: as for any upgrade.
     #[serde(default)]
@@ -18,10 +18,10 @@ pub struct Follow {
 }
 
 impl Follow {
-    /// How often a registry is asked by default.
+    /// The default interval for polling a registry.
     pub const DEFAULT_INTERVAL: Span = Span::seconds(300);
-    /// The shortest interval.
+    /// The minimum interval for polling a registry.
     pub const MIN_INTERVAL: Span = Span::seconds(1);
-    /// Rejected digests that are remembered.
+    /// The maximum number of rejected digests to remember.
     pub const REJECTED_MAX: usize = 100;
 }

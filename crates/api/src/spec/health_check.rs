@@ -1,51 +1,50 @@
-//! How health is found out.
+//! Health checks and probes.
 
 use crate::primitives::quantity::Span;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How health is found out.
+/// A health check: a probe and its timing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HealthCheck {
-    /// What is tried.
+    /// The probe to run.
     pub probe: Probe,
-    /// Time between two tries once healthy. While starting, tries are made every [`HealthCheck::STARTING_INTERVAL`].
+    /// The time between probes once the container is healthy. During start-up, probes run every
+    /// [`HealthCheck::STARTING_INTERVAL`].
     #[serde(default = "HealthCheck::default_interval")]
     pub interval: Span,
-    /// Time one try may take.
+    /// The timeout for one probe.
     #[serde(default = "HealthCheck::default_timeout")]
     pub timeout: Span,
-    /// So many failures in a row make it unhealthy.
+    /// The number of consecutive failures after which the container is unhealthy.
     #[serde(default = "HealthCheck::default_retries")]
     pub retries: u32,
-    /// Failures in this time after the start do not count.
+    /// The period after the container starts in which failures are not counted.
     #[serde(default)]
     pub start_period: Span,
-    /// Time between two tries while it has never been healthy. Default: [`HealthCheck::STARTING_INTERVAL`].
+    /// The time between probes until the container first becomes healthy. Default: [`HealthCheck::STARTING_INTERVAL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<Span>,
 }
 
 impl HealthCheck {
-    /// Tries while an instance has never been healthy come this often, so that a fast start is seen fast.
+    /// The default time between probes until an instance first becomes healthy. It is short so that a fast start is detected
+    /// quickly.
     pub const STARTING_INTERVAL: Span = Span::millis(50);
-    /// Time between tries when nothing is said.
     pub const fn default_interval() -> Span {
         Span::seconds(5)
     }
-    /// Time one try may take when nothing is said.
     pub const fn default_timeout() -> Span {
         Span::seconds(3)
     }
-    /// Failures in a row when nothing is said.
     pub const fn default_retries() -> u32 {
         3
     }
-    /// Time in which a container that was healthy and fails from now on is found unhealthy.
+    /// Returns how long the check takes to mark a container unhealthy once it starts failing.
     pub const fn failure_detection_time(&self) -> Span {
         Span(self.interval.0.saturating_mul(self.retries as u64))
     }
-    /// A check with every default.
+    /// Creates a check with the default timing.
     pub const fn new(probe: Probe) -> Self {
         Self {
             probe,
@@ -58,25 +57,25 @@ impl HealthCheck {
     }
 }
 
-/// When a check is tried, said apart from what is tried: of the image's own check.
+/// Overrides for the timing of the image's own health check. Absent fields keep the image's values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Pace")]
 pub struct CheckTiming {
-    /// As in [`HealthCheck`]; what is absent stays as the image says.
+    /// The time between probes once the container is healthy.
     pub interval: Option<Span>,
-    /// The same.
+    /// The timeout for one probe.
     pub timeout: Option<Span>,
-    /// The same.
+    /// The number of consecutive failures after which the container is unhealthy.
     pub retries: Option<u32>,
-    /// The same.
+    /// The period after the container starts in which failures are not counted.
     pub start_period: Option<Span>,
-    /// The same.
+    /// The time between probes until the container first becomes healthy.
     pub start_interval: Option<Span>,
 }
 
 impl CheckTiming {
-    /// The check at this pace.
+    /// Returns the check with these overrides applied.
     pub fn apply_to(&self, check: HealthCheck) -> HealthCheck {
         HealthCheck {
             probe: check.probe,
@@ -89,7 +88,7 @@ impl CheckTiming {
     }
 }
 
-/// What a check tries.
+/// The test that a health check runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Probe {
@@ -103,10 +102,10 @@ pub enum Probe {
         port: u16,
         /// Path, beginning with `/`.
         path: String,
-        /// Host header; the instance's address when absent.
+        /// The `Host` header. Default: the instance's address.
         #[serde(default)]
         host: Option<String>,
-        /// TLS, further headers, and what the answer must be.
+        /// TLS, extra headers and the expected response.
         #[serde(default, skip_serializing_if = "super::is_default")]
         options: Box<HttpOptions>,
     },
@@ -114,14 +113,14 @@ pub enum Probe {
     Grpc {
         /// Port to connect to.
         port: u16,
-        /// The service that is asked about; the whole server when empty.
+        /// The service to check. If empty, the whole gRPC server is checked.
         #[serde(default)]
         service: String,
         /// Connect with TLS. The certificate is not verified.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         tls: bool,
     },
-    /// Nothing, and the image's own check does not count either: healthy when running.
+    /// Disables checking, including the image's own check. The container is healthy while it runs.
     Off,
 }
 
@@ -132,11 +131,11 @@ impl Probe {
     }
 }
 
-/// What an HTTP check sends and expects beyond a plain GET.
+/// The request options and the expected response of an HTTP check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpOptions {
-    /// Ask by HTTPS. The certificate is not verified, as in Kubernetes: the request never leaves the server.
+    /// Uses HTTPS. As in Kubernetes, the certificate is not verified, because the request never leaves the server.
     pub tls: bool,
     /// Headers of the request, by name.
     pub headers: std::collections::BTreeMap<String, String>,
@@ -153,10 +152,10 @@ pub struct HttpOptions {
 }
 
 impl HttpOptions {
-    /// Bytes in the body of a check's request.
+    /// The maximum size of a check's request body, in bytes.
     pub const DATA_MAX: usize = 64 * 1024;
 
-    /// What is wrong with these options.
+    /// Returns an error message if the options are invalid.
     pub fn validate(&self) -> Option<String> {
         if let Some(status) = self.status.iter().find(|status| !(100..=599).contains(*status)) {
             return Some(format!("{status} is not an HTTP status: use 100 to 599"));
@@ -172,7 +171,7 @@ impl HttpOptions {
         Some(format!("header {name:?} cannot be sent: write it on one line, as in \"Accept: text/plain\""))
     }
 
-    /// Why an answer fails the check.
+    /// Returns the reason why a response fails the check, or `None` if it passes.
     pub fn failure_reason(&self, status: u16, body: &str) -> Option<String> {
         let passes = if self.status.is_empty() { (200..=399).contains(&status) } else { self.status.contains(&status) };
         if !passes {
@@ -182,21 +181,22 @@ impl HttpOptions {
     }
 }
 
-/// Probes that each do one thing, as in Kubernetes, beside the health check, which does all: while that fails, nothing leads to an instance,
-/// and in the end it is replaced.
+/// Kubernetes-style probes, each with a single effect. By contrast, a failing health check both takes the instance out of DNS and
+/// routes, and eventually gets it replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Probes {
-    /// Until it has succeeded once, no other probe is tried. When it fails too often, the container is started again in place.
+    /// The startup probe. No other probe runs until it has succeeded once. If it fails too often, the container is restarted in
+    /// place.
     pub startup: Option<HealthCheck>,
-    /// While it fails, no name and no port leads to the container, which runs on.
+    /// The readiness probe. While it fails, the container keeps running but is left out of DNS and routes.
     pub readiness: Option<HealthCheck>,
-    /// When it fails, the container is started again in place.
+    /// The liveness probe. If it fails, the container is restarted in place.
     pub liveness: Option<HealthCheck>,
 }
 
 impl Probes {
-    /// Each that there is, with its name.
+    /// Returns the configured probes with their names.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &HealthCheck)> {
         let named = [("startup", &self.startup), ("readiness", &self.readiness), ("liveness", &self.liveness)];
         named.into_iter().filter_map(|(name, probe)| Some((name, probe.as_ref()?)))

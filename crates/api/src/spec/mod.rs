@@ -1,4 +1,4 @@
-//! Specs: what a person asked for. Written by the API only.
+//! Specs: the state that users requested. Only the API writes them.
 
 mod container;
 mod follow;
@@ -44,7 +44,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
-/// Nothing was said: left out of what is stored, so that older templates keep their digests.
+/// Whether a field has its default value. Such fields are not serialised, so that older templates keep their digests.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -72,14 +72,14 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// `tcp` or `udp`.
+    /// Returns `tcp` or `udp`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Udp => "udp",
         }
     }
-    /// A port as people write it: `80`, `53/udp`.
+    /// Formats a port as users type it: `80`, `53/udp`.
     pub fn format_port(self, port: u16) -> String {
         match self {
             Self::Tcp => port.to_string(),
@@ -87,10 +87,10 @@ impl Protocol {
         }
     }
 }
-/// A port of a server that leads to a port of a pod.
+/// A server port that is forwarded to a port of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct PublishedPort {
-    /// Port on the server. 0, when it is asked for: any that is free, the one in the pod if possible.
+    /// The port on the server. In a request, 0 selects any free port, preferably the same as in the pod.
     pub host: u16,
     /// Port in the pod.
     pub container: u16,
@@ -100,137 +100,138 @@ pub struct PublishedPort {
     /// TCP or UDP.
     #[serde(default)]
     pub protocol: Protocol,
-    /// Only what is sent to this address of the server is led there: 127.0.0.1 for the server itself. Default: all its addresses.
+    /// Forwards only traffic to this address of the server, such as 127.0.0.1 for local clients. Default: all of its addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
 }
 
 impl PublishedPort {
-    /// The address it is published on, as docker writes it.
+    /// Returns the address that the port is published on. As in Docker, 0.0.0.0 means all addresses.
     pub fn listen_address(&self) -> Ipv4Addr {
         self.address.unwrap_or(Ipv4Addr::UNSPECIFIED)
     }
 }
 
-/// A container of a user: a pod of one that keeps its name, place, address and files until it is removed.
+/// A standalone container: a pod of one container that keeps its name, server, address and files until it is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerSpec {
-    /// Unique among containers and jobs.
+    /// The name, which is unique among containers and jobs.
     pub name: Name,
-    /// What runs.
+    /// The template of the pod to run.
     pub template: Arc<PodTemplate>,
-    /// Asked-for place; the planner chooses when absent.
+    /// The requested server. If absent, the planner chooses one.
     #[serde(default)]
     pub server: Option<Name>,
-    /// Asked-for address; the planner chooses when absent.
+    /// The requested address. If absent, the planner chooses one.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,
-    /// Containers and jobs it does not share a server with.
+    /// Containers and jobs that this container must not share a server with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub avoid: Vec<Name>,
-    /// Host names that lead to its server, for what it publishes there: `blog.example.org`. In no domain of the cluster's.
+    /// Host names, such as `blog.example.org`, that resolve to the container's server, for the ports that it publishes there.
+    /// They must be outside the cluster's domain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
-    /// What it offers to others.
+    /// The services and checks that the container registers for service discovery.
     #[serde(default, skip_serializing_if = "is_default")]
     pub offers: Offers,
-    /// Wanted state.
+    /// The desired run state.
     pub power: Power,
-    /// Counts the restarts asked for; the agent restarts when it last started under a smaller one.
+    /// The number of requested restarts. The agent restarts the container if it was last started with a lower count.
     #[serde(default)]
     pub restarts: u32,
-    /// Time that the last stop asked for may take, when it was said; else the template's.
+    /// The grace period of the last stop request, if it specified one. Otherwise the template's applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Span>,
-    /// Removed as soon as its program ends (`run --rm`).
+    /// Whether the container is removed as soon as its program exits (`run --rm`).
     #[serde(default)]
     pub remove_on_exit: bool,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
 }
 
-/// What state a user wants a container in.
+/// The desired run state of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Power {
-    /// Running.
+    /// The container is running.
     On,
-    /// All its processes held still.
+    /// All of the container's processes are paused.
     Frozen,
-    /// Stopped, files kept.
+    /// The container is stopped and keeps its files.
     Off,
 }
 
-/// Asks for N instances of a pod template.
+/// A job, which runs a number of instances of a pod template.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobSpec {
-    /// Unique among containers and jobs.
+    /// The name, which is unique among containers and jobs.
     pub name: Name,
-    /// How many instances; slots are numbered from 1.
+    /// The number of instances. Slots are numbered from 1.
     pub count: u32,
-    /// What each instance is. Replaced by an upgrade.
+    /// The template of each instance. An upgrade replaces it.
     pub template: Arc<PodTemplate>,
-    /// Counts the templates this job has had, from 1.
+    /// The revision number of the template, starting at 1.
     pub revision: u32,
-    /// Earlier templates, newest last, at most [`JobSpec::HISTORY_MAX`]; what `rollback` goes back to.
+    /// The earlier templates that `rollback` can return to, newest last. There are at most [`JobSpec::HISTORY_MAX`].
     #[serde(default)]
     pub history: Vec<JobRevision>,
-    /// Where instances may and should go.
+    /// The constraints and strategy for placing instances.
     #[serde(default)]
     pub placement: PlacementRules,
-    /// How an upgrade proceeds.
+    /// The settings for rolling upgrades.
     #[serde(default)]
     pub update: UpdateRules,
-    /// It is upgraded when its image's tag changes.
+    /// If set, the job is upgraded when its image's tag changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<Follow>,
-    /// Slots whose earlier volumes were given up, and when: they may begin with empty ones on another server.
+    /// The slots whose earlier volumes were abandoned. They may start with empty volumes on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<EmptiedSlot>,
-    /// One address for all instances.
+    /// A virtual address that balances connections across all instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
-    /// What each instance offers to others.
+    /// The services and checks that each instance registers for service discovery.
     #[serde(default, skip_serializing_if = "is_default")]
     pub offers: Offers,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
 }
 
 impl JobSpec {
-    /// Earlier templates that are kept.
+    /// The maximum number of earlier templates to keep.
     pub const HISTORY_MAX: usize = 10;
-    /// Most instances of one job.
+    /// The maximum number of instances per job.
     pub const COUNT_MAX: u32 = 100_000;
-    /// Longest name: DNS has a label for each instance, `web-100000`.
+    /// The maximum length of a job's name. It leaves space for the slot in each instance's DNS label, as in `web-100000`.
     pub const NAME_MAX: usize = crate::primitives::name::NAME_MAX - "-100000".len();
 }
 
-/// Volumes of a slot that were given up.
+/// A job's slot whose volumes were abandoned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Emptied")]
 pub struct EmptiedSlot {
-    /// From 1.
+    /// The slot number, starting at 1.
     pub slot: u32,
-    /// What was there before does not count any more.
+    /// The time at which the volumes were abandoned. Data from before this time is ignored.
     pub at: Timestamp,
 }
 
-/// A template that a job had.
+/// An earlier template of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobRevision {
-    /// Its number.
+    /// The revision number.
     pub revision: u32,
-    /// What it was.
+    /// The pod template of this revision.
     pub template: Arc<PodTemplate>,
-    /// When it was replaced.
+    /// The time at which this revision was replaced.
     pub until: Timestamp,
-    /// Its upgrade was taken back, so that nobody goes back to it without naming it.
+    /// Whether the upgrade to this revision was rolled back. A rollback returns to such a revision only if the user names it.
     #[serde(default)]
     pub failed: bool,
 }
 
-/// Where instances may and should go.
+/// The constraints and strategy for placing a job's instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementRules {
     /// How to choose among servers that fit.
@@ -239,16 +240,16 @@ pub struct PlacementRules {
     /// Jobs with the same group share one server.
     #[serde(default)]
     pub group: Option<Name>,
-    /// At most so many instances on one server.
+    /// The maximum number of instances per server.
     #[serde(default)]
     pub per_server: Option<u32>,
-    /// Server labels that must have this value.
+    /// The labels that a server must have, with their values.
     #[serde(default)]
     pub require: BTreeMap<String, String>,
-    /// Jobs and containers none of whose instances may share a server with this one.
+    /// Jobs and containers whose instances must not share a server with this job.
     #[serde(default)]
     pub avoid: Vec<Name>,
-    /// Only these servers, when not empty.
+    /// The allowed servers. If empty, all are allowed.
     #[serde(default)]
     pub servers: Vec<Name>,
 }
@@ -257,42 +258,42 @@ pub struct PlacementRules {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Strategy {
-    /// The server with the largest free share of memory and processor, in steps of a twentieth, then the fewest instances. What reserves
-    /// neither goes where `spread` would put it.
+    /// Prefers the server with the largest free share of memory and CPU, in steps of 5%, then the one with the fewest instances.
+    /// A pod that reserves neither is placed as with `spread`.
     #[default]
     Resource,
-    /// The fewest instances of this job, then as `resource`.
+    /// Prefers the server with the fewest instances of this job. Ties are broken as with `resource`.
     Spread,
-    /// The fullest server that still fits, so that as few as possible are used.
+    /// Prefers the fullest server that still fits, so that as few as possible are used.
     Binpack,
 }
 
-/// How an upgrade proceeds.
+/// The settings for a job's rolling upgrades.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateRules {
-    /// Wait between two batches.
+    /// The delay between two batches.
     #[serde(default)]
     pub interval: Span,
-    /// Instances replaced at a time; a quarter of the job, at least one, when absent.
+    /// The number of instances to replace at a time. Default: a quarter of the job, and at least one.
     #[serde(default)]
     pub parallel: Option<u32>,
-    /// How long new instances must stay healthy: the first batch before the next begins, and all of them before the upgrade is
-    /// done. When absent, [`UpdateRules::monitor_of`] says how long.
+    /// How long new instances must stay healthy. It applies to the first batch before the next starts, and to all instances
+    /// before the upgrade is complete. If absent, [`UpdateRules::monitor_time`] provides the default.
     #[serde(default)]
     pub monitor: Option<Span>,
 }
 
 impl UpdateRules {
-    /// Shortest monitor time when nothing is said: most of what breaks after a good start breaks within it.
+    /// The minimum default monitor time. Most failures that follow a successful start occur within it.
     pub const DEFAULT_MONITOR_TIME: Span = Span::seconds(10);
 
-    /// How many of so many instances are replaced at a time.
+    /// Returns how many of a job's `count` instances are replaced at a time.
     pub fn batch_size(&self, count: u32) -> u32 {
         self.parallel.unwrap_or(count / 4).max(1)
     }
 
-    /// How long new instances of a template are watched: as asked for, else [`Self::MONITOR`], or as long as its slowest check needs to
-    /// find out that it fails.
+    /// Returns how long new instances of a template are monitored. The default is [`Self::DEFAULT_MONITOR_TIME`], or the time
+    /// that the slowest check needs to detect a failure if that is longer.
     pub fn monitor_time(&self, template: &PodTemplate) -> Span {
         let slowest =
             template.containers.iter().flat_map(ContainerTemplate::checks).map(HealthCheck::failure_detection_time).max();
@@ -300,45 +301,45 @@ impl UpdateRules {
     }
 }
 
-/// The cluster as a whole. One per store.
+/// The cluster-wide settings. The store holds exactly one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSpec {
-    /// Name shown to people.
+    /// The cluster's display name.
     pub name: Name,
-    /// Names of containers end in this, without the dot: `internal`.
+    /// The DNS suffix of container names, without the dot, such as `internal`.
     pub domain: String,
-    /// Every server's container subnet is cut out of this.
+    /// The range from which each server's container subnet is allocated.
     pub range: ipnet::Ipv4Net,
-    /// The IPv6 subnet of its own network.
+    /// The IPv6 subnet of the default network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<crate::network::ipv6::Prefix>,
     /// Prefix length of a server's subnet.
     pub server_prefix: u8,
     /// VXLAN network identifier (RFC 7348).
     pub vni: u32,
-    /// How its own network connects the servers: `vxlan`, `routed`, `bgp` or `wireguard`.
+    /// How the default network connects the servers: `vxlan`, `routed`, `bgp` or `wireguard`.
     #[serde(default)]
     pub network: NetworkType,
-    /// For the type `bgp`: its AS, routers and reflectors.
+    /// The AS number, routers and reflectors, for the type `bgp`.
     #[serde(default)]
     pub bgp: Option<Bgp>,
     /// The age at which WireGuard keys are rotated; [`crate::mesh::KEY_AGE`] when absent.
     #[serde(default)]
     pub key_age: Option<Span>,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
 }
 
-/// Fewer distinct ports, images and names would be a limit of somebody's hardware; these are ours.
+/// Fixed limits on specs and requests, which do not depend on the hardware.
 pub mod limits {
-    /// Containers in one pod.
+    /// The maximum number of containers in a pod.
     pub const CONTAINERS_PER_POD: usize = 16;
-    /// Ports or port ranges that one pod publishes.
+    /// The maximum number of ports or port ranges that a pod publishes.
     pub const PORTS_PER_POD: usize = 64;
-    /// Characters of one environment value.
+    /// The maximum length of an environment variable's value.
     pub const ENV_VALUE: usize = 128 * 1024;
-    /// Environment entries of one container.
+    /// The maximum number of environment variables per container.
     pub const ENV_ENTRIES: usize = 1024;
-    /// Bytes of an API request's JSON body.
+    /// The maximum size of an API request's JSON body, in bytes.
     pub const REQUEST_BODY: usize = 4 * 1024 * 1024;
 }

@@ -1,4 +1,4 @@
-//! What a pod shares with its server, and what it is told of names.
+//! A pod's network mode, DNS settings and host namespaces.
 
 use super::is_default;
 use crate::{Error, error::Result, primitives::name::Name};
@@ -13,64 +13,65 @@ use std::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkMode {
-    /// The cluster's: an address of its own that everybody in it reaches.
+    /// The cluster's default network. The pod gets its own address, which all other members can reach.
     #[default]
     Cluster,
-    /// None but its own loopback.
+    /// No network except loopback.
     None,
-    /// The server's own: no address of its own, no published ports, and the ports of its programs are the server's.
+    /// The server's network. The pod has no address of its own and no published ports, and its programs listen directly on the
+    /// server's ports.
     Host,
-    /// Those it is attached to, and not the cluster's.
+    /// Only the networks that the pod is attached to, without the cluster's default network.
     Attached,
 }
 
-/// A network that a pod is in, beside the one of its mode.
+/// A pod's membership of an additional network, besides the one that its network mode selects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Attachment {
     /// The network.
     pub network: Name,
-    /// Asked-for address; the planner chooses when absent.
+    /// The requested address. If absent, the planner chooses one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Ipv4Addr>,
-    /// Further names that lead to it there.
+    /// Additional DNS names of the pod in this network.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Name>,
 }
 
 impl Attachment {
-    /// Most networks of one pod beside the one of its mode: names of links have room for so many.
+    /// The maximum number of additional networks per pod. Interface names have no space for more.
     pub const MAX_PER_POD: usize = 7;
 }
 
-/// Names of a pod, and how it finds out about others'.
+/// A pod's host name, aliases and DNS resolver settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Naming")]
 pub struct DnsOptions {
-    /// Host name inside. Default: its name in the cluster.
+    /// The host name inside the pod. Default: the pod's name in the cluster.
     pub hostname: Option<String>,
-    /// Further names that lead to it in the cluster's DNS.
+    /// Additional names of the pod in the cluster's DNS.
     pub aliases: Vec<Name>,
-    /// Further lines of `/etc/hosts`.
+    /// Additional lines for `/etc/hosts`.
     pub hosts: Vec<HostEntry>,
-    /// DNS servers instead of the cluster's. Names of the cluster are then not known inside.
+    /// DNS servers to use instead of the cluster's. Cluster names then do not resolve in the pod.
     pub servers: Vec<IpAddr>,
     /// Search domains instead of the cluster's.
     pub search: Vec<String>,
-    /// Options of resolv.conf(5) beside ours: `ndots:2`.
+    /// Options for resolv.conf(5) in addition to Roost's, such as `ndots:2`.
     pub options: Vec<String>,
 }
 
-/// Longest host name that the kernel takes (`HOST_NAME_MAX`).
+/// The maximum length of a host name in the kernel (`HOST_NAME_MAX`).
 const HOSTNAME_MAX: usize = 64;
-/// More DNS servers than these are not asked (resolv.conf(5), `MAXNS`).
+/// The maximum number of DNS servers that the resolver queries (`MAXNS` in resolv.conf(5)).
 const SERVERS_MAX: usize = 3;
-/// Most entries of one kind.
+/// The maximum number of hosts entries, aliases, search domains or options, each counted separately.
 const ENTRIES_MAX: usize = 256;
 
 impl DnsOptions {
-    /// What is wrong with it, a sentence each.
+    /// Returns one error message for each invalid setting.
     pub fn validate(&self) -> Vec<String> {
         let host = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
         let hostname = self.hostname.iter().filter(|name| !host(name) || name.len() > HOSTNAME_MAX);
@@ -95,13 +96,13 @@ impl DnsOptions {
 pub struct HostEntry {
     /// Host name.
     pub name: String,
-    /// Its address. None: the server's, as seen from inside (`host-gateway` in Docker).
+    /// The host's address. If absent, it is the server's address as seen from the pod (`host-gateway` in Docker).
     pub address: Option<IpAddr>,
 }
 
 impl FromStr for HostEntry {
     type Err = Error;
-    /// `db:10.0.0.7`, `db=10.0.0.7`, `host.docker.internal:host-gateway`.
+    /// Parses `db:10.0.0.7`, `db=10.0.0.7` or `host.docker.internal:host-gateway`.
     fn from_str(text: &str) -> Result<Self> {
         let wrong = || Error::usage(format!("{text:?} is not a host and its address: write it as db:10.0.0.7"));
         let (name, address) = text.split_once('=').or_else(|| text.split_once(':')).ok_or_else(wrong)?;
@@ -117,18 +118,18 @@ impl FromStr for HostEntry {
     }
 }
 
-/// Namespaces of the server that a pod is in, instead of its own.
+/// The server's namespaces that a pod uses instead of its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Shared")]
 pub struct HostNamespaces {
-    /// It sees all processes of the server.
+    /// Uses the server's PID namespace, so the pod sees all processes.
     pub pid: bool,
-    /// It shares memory and queues with all processes of the server.
+    /// Uses the server's IPC namespace, which includes shared memory and message queues.
     pub ipc: bool,
-    /// Its host name is the server's.
+    /// Uses the server's UTS namespace, and therefore its host name.
     pub uts: bool,
-    /// It sees the control groups of the whole server, and its own by the name that the server has for it.
+    /// Uses the server's cgroup namespace, so the pod sees all cgroups under their full paths.
     #[serde(skip_serializing_if = "is_default")]
     pub cgroups: bool,
 }

@@ -1,5 +1,5 @@
-//! What a container or job offers to others: services under names, and checks of them. It stands beside the template, since it changes
-//! while instances run.
+//! Offers: the services and checks that a container or job registers for service discovery. They are separate from the template,
+//! because they change while instances run.
 
 use super::{HealthCheck, Probe, invalid_tags, is_default};
 use crate::{Error, Name, Result, primitives::quantity::Span};
@@ -7,62 +7,62 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What each instance offers.
+/// The services and checks that each instance registers for service discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Offers {
-    /// Services, by the names that others find them under: `wordpress` is `wordpress.consul`.
+    /// The services, by name. The service `wordpress` resolves as `wordpress.consul`.
     #[serde(skip_serializing_if = "is_default")]
     pub services: BTreeMap<Name, Offer>,
-    /// Checks, by name. While one of them fails, nobody is led to an instance's services.
+    /// The checks, by name. While one of them fails, discovery sends no clients to the instance's services.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: BTreeMap<Name, HealthCheck>,
 }
 
-/// A service.
+/// A service that an instance registers for service discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Offer {
-    /// The port that it is served at, from 1.
+    /// The service's port, at least 1.
     pub port: u16,
     /// Free text for clients, such as `primary` or a Traefik rule: at most 256 tags of 4096 bytes each, and 32 KiB together.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
 }
 
-/// A change of what is offered.
+/// A change to the services or checks of a container or job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Offering")]
 pub enum OfferChange {
-    /// Offer a service, or offer it otherwise.
+    /// Adds or replaces a service.
     Service {
-        /// Its name.
+        /// The service's name.
         name: Name,
-        /// What it is.
+        /// The service's port and tags.
         offer: Offer,
     },
-    /// Offer a service no longer; none, when no name is given.
+    /// Removes a service, or all services if no name is given.
     WithdrawService(Option<Name>),
-    /// Check something, or check it otherwise.
+    /// Adds or replaces a check.
     Check {
-        /// Its name.
+        /// The check's name.
         name: Name,
-        /// What is tried, and how often.
+        /// The probe and its timing.
         check: HealthCheck,
     },
-    /// Check something no longer.
+    /// Removes a check.
     WithdrawCheck(Name),
 }
 
-/// Services and checks that one container or job may have, each.
+/// The maximum number of services, and separately of checks, per container or job.
 const MAX_OFFERS: usize = 64;
-/// Bytes in the service name of a gRPC check.
+/// The maximum length of the service name in a gRPC check, in bytes.
 const GRPC_SERVICE_MAX: usize = 255;
-/// Checks are tried at most this often: each try is a connection of the container.
+/// The minimum interval of a check. It is bounded because each probe costs the container a connection.
 const MIN_CHECK_INTERVAL: Span = Span::millis(100);
 
 impl Offers {
-    /// With the change, or why that cannot be. `who` offers it.
+    /// Returns the offers with the change applied. `owner` names the container or job in error messages.
     pub fn with_change(&self, offering: &OfferChange, owner: &str) -> Result<Self> {
         let mut fresh = self.clone();
         match offering.clone() {
@@ -96,12 +96,12 @@ impl Offers {
 }
 
 impl Offers {
-    /// Complaints about the tags of offers that come as a part of a whole specification.
+    /// Returns an error message for each service with invalid tags. It is used for offers that arrive as part of a whole spec.
     pub fn validate(&self) -> impl Iterator<Item = String> + '_ {
         self.services.iter().filter_map(|(name, offer)| Some(format!("service {name}: {}", invalid_tags(&offer.tags)?)))
     }
 
-    /// A check of HTTP whose port was left open: that of the first service, else 80.
+    /// Fills in the port of an HTTP check that has none, using the first service's port or else 80.
     fn with_default_port(&self, mut check: HealthCheck) -> HealthCheck {
         if let Probe::Http { port, .. } = &mut check.probe
             && *port == 0
@@ -112,7 +112,7 @@ impl Offers {
     }
 }
 
-/// What is wrong with a check.
+/// Returns an error message if the check is invalid.
 fn validate_check(check: &HealthCheck) -> Option<String> {
     let port = match &check.probe {
         Probe::Tcp(port) | Probe::Http { port, .. } | Probe::Grpc { port, .. } => Some(*port),

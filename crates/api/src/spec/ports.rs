@@ -95,7 +95,7 @@ impl PublishedPort {
         self.container_ports().contains(port, protocol).then(|| self.slice(port - self.container, 1))
     }
 
-    /// What remains when these ports of the server are no longer published: at most two entries.
+    /// Returns the entries, at most two, that remain when these server ports are no longer published.
     pub fn without(self, removed: PortRange) -> Vec<Self> {
         let own = self.host_ports();
         let Some(gone) = own.overlap(removed) else { return vec![self] };
@@ -104,7 +104,7 @@ impl PublishedPort {
         [below, above].into_iter().filter(|part| part.count > 0).collect()
     }
 
-    /// A host port that is still to be chosen stays 0.
+    /// Returns `count` ports of the range, starting at `offset`. A host port of 0, which is still to be chosen, stays 0.
     const fn slice(self, offset: u16, count: u16) -> Self {
         let host = if self.host == 0 { 0 } else { self.host.saturating_add(offset) };
         Self { host, container: self.container.saturating_add(offset), count, ..self }
@@ -132,7 +132,7 @@ pub fn normalize_ports(ports: Vec<PublishedPort>) -> Vec<PublishedPort> {
     merged
 }
 
-/// Everything that is wrong with a pod's published ports.
+/// Returns one error message for each problem with a pod's published ports.
 pub fn validate_ports(ports: &[PublishedPort]) -> Vec<String> {
     if ports.len() > limits::PORTS_PER_POD {
         let (most, given) = (limits::PORTS_PER_POD, ports.len());

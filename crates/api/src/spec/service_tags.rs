@@ -1,13 +1,13 @@
 //! The rules for the tags of a service. Tags are free text, because Traefik and Fabio read their routes from them.
 
-/// Tags of one service.
+/// The maximum number of tags per service.
 const COUNT_MAX: usize = 256;
-/// Bytes in one tag: enough for a Traefik rule with about a hundred hosts.
+/// The maximum length of a tag in bytes. It is enough for a Traefik rule with about a hundred hosts.
 const LENGTH_MAX: usize = 4096;
-/// Bytes in all tags of one service. Every answer about an instance repeats them for each of its checks.
+/// The maximum total size of a service's tags in bytes. Every response about an instance repeats them for each of its checks.
 const TOTAL_MAX: usize = 32 * 1024;
 
-/// Says why a list of tags is too large. This is the only rule for tags that come through Consul's API.
+/// Returns an error message if the tags exceed a size limit. This is the only rule for tags that come through Consul's API.
 pub fn oversized_tags(tags: &[String]) -> Option<String> {
     if tags.len() > COUNT_MAX {
         return Some(format!("it has {} tags, and the limit is {COUNT_MAX}", tags.len()));
@@ -19,7 +19,8 @@ pub fn oversized_tags(tags: &[String]) -> Option<String> {
     (total > TOTAL_MAX).then(|| format!("its tags have {total} bytes together, and the limit is {TOTAL_MAX}"))
 }
 
-/// Says why a list of tags is refused. An empty tag or a control character usually comes from a mistake in a script.
+/// Returns an error message if the tags are invalid. An empty tag or a control character usually comes from a mistake in a
+/// script.
 pub fn invalid_tags(tags: &[String]) -> Option<String> {
     let invalid = |(tag, number): (&String, usize)| match tag.trim() {
         "" => Some(format!("tag {number} is empty")),

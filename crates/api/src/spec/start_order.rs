@@ -1,28 +1,28 @@
-//! What has to come first.
+//! Start-up dependencies between containers and jobs.
 
 use crate::primitives::name::Name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Who has to be there first: another container or job, before instances of this one are placed; of one container of a pod, another one of the
-/// same pod, before it begins.
+/// A start-up dependency. A pod is not placed until the named container or job meets the condition. A container in a pod does not
+/// start until the named container of the same pod meets it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "After")]
 pub struct StartDependency {
-    /// Which.
+    /// The container or job to wait for.
     pub name: Name,
-    /// How far it has to be.
+    /// The condition to wait for.
     #[serde(default)]
     pub is: Condition,
 }
 
 impl StartDependency {
-    /// Whether it is that container's end that is waited for.
+    /// Whether this dependency waits for the named container to complete.
     pub fn awaits_completion_of(&self, name: &Name) -> bool {
         self.is == Condition::Completed && self.name == *name
     }
 
-    /// Why somebody waits, for people: `it comes after db, which is not healthy yet`.
+    /// Returns the reason for waiting that is shown to the user: `it comes after db, which is not healthy yet`.
     pub fn reason(&self, subject: &str) -> String {
         let missing = match self.is {
             Condition::Started => "has not started yet",
@@ -33,15 +33,15 @@ impl StartDependency {
     }
 }
 
-/// How far something has to be that others wait for; of a job, all its instances.
+/// The condition that a start-up dependency must meet. For a job, all instances must meet it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// Its program has been started.
+    /// The program has started.
     Started,
-    /// It runs, and its checks pass.
+    /// The program is running and its checks pass.
     #[default]
     Healthy,
-    /// Its program has ended with exit code 0.
+    /// The program has exited with code 0.
     Completed,
 }

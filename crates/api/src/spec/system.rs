@@ -1,4 +1,4 @@
-//! What only concerns system containers: how far they are trusted, when they start, raw keys of LXC.
+//! Settings that apply only to system containers: privileges, autostart order and raw LXC keys.
 
 use crate::{primitives::quantity::Span, spec::ContainerKind};
 use schemars::JsonSchema;
@@ -12,7 +12,7 @@ pub const MAPPED_ID_COUNT: u32 = 65_536;
 /// Settings of a system container beyond those every container has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SystemRules {
-    /// Root inside is root outside. Without it root inside is an unprivileged user outside.
+    /// Whether root in the container is root on the server. Otherwise it maps to an unprivileged user.
     #[serde(default)]
     pub privileged: bool,
     /// Containers may be run inside.
@@ -21,18 +21,19 @@ pub struct SystemRules {
     /// Further lines of LXC's configuration, key and value, in order.
     #[serde(default)]
     pub lxc: Vec<(String, String)>,
-    /// When its server starts: lower ones first, one after the other. Without it at once, beside all others.
+    /// The start order when the server boots. Containers start one by one, lowest first. Those without an order start
+    /// immediately, in parallel.
     #[serde(default)]
     pub autostart_order: Option<u32>,
-    /// When its server starts: pause after this one before the next in order is started.
+    /// The delay at server boot between starting this container and the next in order.
     #[serde(default)]
     pub autostart_delay: Span,
 }
 
-/// Most raw keys of one container.
+/// The maximum number of raw LXC keys per container.
 const KEYS_MAX: usize = 256;
 
-/// Keys that Roost sets itself, by their beginnings, and what to do instead or why not at all.
+/// The prefixes of the LXC keys that Roost sets itself, each with an alternative or a reason for the error message.
 const RESERVED_KEYS: [(&str, &str); 30] = [
     ("lxc.rootfs.", "its files are the image's and its own layer"),
     ("lxc.net", "its network is the cluster's: see --ip and --publish"),
@@ -66,16 +67,16 @@ const RESERVED_KEYS: [(&str, &str); 30] = [
     ("lxc.pty.", "its terminals are made by Roost"),
 ];
 
-/// Keys whose empty value clears what was set before, which is not ours to lose.
+/// Keys that must not be empty, because LXC treats an empty value as clearing the values that Roost has set.
 const NOT_EMPTY: [&str; 4] = ["lxc.mount.", "lxc.environment", "lxc.cgroup", "lxc.apparmor."];
 
 impl SystemRules {
-    /// Nothing was said.
+    /// Whether every setting has its default value.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What is wrong with them, a sentence each.
+    /// Returns one error message for each setting that is invalid for this kind of container.
     pub fn validate(&self, kind: ContainerKind) -> Vec<String> {
         if kind == ContainerKind::App && !self.is_default() {
             return vec!["privileged, nesting, autostart and lxc keys are for system containers: add --type system".to_owned()];
@@ -85,7 +86,7 @@ impl SystemRules {
     }
 }
 
-/// Why a raw key cannot be set.
+/// Returns an error message if a raw LXC key cannot be set to this value.
 fn validate_key(key: &str, value: &str) -> Option<String> {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_');
     if !key.starts_with("lxc.") || key.ends_with('.') || !key.chars().all(plain) {
@@ -94,7 +95,7 @@ fn validate_key(key: &str, value: &str) -> Option<String> {
     if value.contains(['\n', '\r', '\0']) {
         return Some(format!("the value of {key} cannot hold a line feed: give each line as a key of its own"));
     }
-    // A key by itself stands for all below it.
+    // A parent key such as `lxc.rootfs` covers all of the keys below it.
     let own = |ours: &&(&str, &str)| key.starts_with(ours.0) || ours.0.strip_suffix('.') == Some(key);
     if let Some((_, why)) = RESERVED_KEYS.iter().find(own) {
         return Some(format!("{key} cannot be set: {why}"));

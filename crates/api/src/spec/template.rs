@@ -1,4 +1,4 @@
-//! Templates: what a pod and its containers are.
+//! Pod and container templates.
 
 use super::{
     Attachment, CheckTiming, ContainerKind, DnsOptions, HealthCheck, HostNamespaces, Limits, Logging, NetworkMode, OnChange,
@@ -15,61 +15,62 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The pod that is placed: 1..n containers that share network, IPC and volumes.
+/// The template of a pod, which is the unit of placement: one or more containers that share network, IPC and volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PodTemplate {
-    /// At least one; the first gives the pod its default health and logs.
+    /// The containers, at least one. The first provides the pod's default health and logs.
     pub containers: Vec<ContainerTemplate>,
-    /// Ports of the server (single container) or of every server (job) that lead to the pod.
+    /// The server ports that are forwarded to the pod. A standalone container publishes them on its own server, and a job on
+    /// every server.
     #[serde(default)]
     pub publish: Vec<PublishedPort>,
-    /// How long a stop may take before the kill.
+    /// The grace period between the stop signal and the kill.
     #[serde(default = "default_grace")]
     pub stop_grace: Span,
-    /// How long an instance that is out of names and routes waits for its last connections before it is stopped.
+    /// How long an instance waits for its last connections, after it is removed from DNS and routes, before it is stopped.
     #[serde(default = "default_drain")]
     pub drain_timeout: Span,
     /// How long a new instance may take to become healthy.
     #[serde(default = "default_healthy")]
     pub healthy_deadline: Span,
-    /// Free labels, for `--filter label=`.
+    /// User-defined labels, for `--filter label=`.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// What has to come first.
+    /// The containers and jobs that must meet a condition before the pod is placed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub after: Vec<StartDependency>,
-    /// The network it is in.
+    /// The network mode.
     #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkMode,
-    /// Further networks that it is in.
+    /// The additional networks that the pod joins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attachments: Vec<Attachment>,
-    /// Addresses that may open TCP connections to its IPv4 address in the cluster's own network. Default: all.
+    /// The addresses that may open TCP connections to the pod's IPv4 address in the default network. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<ipnet::Ipv4Net>,
-    /// Its names, and how it finds out about others'.
+    /// The host name, aliases and DNS resolver settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub naming: DnsOptions,
-    /// Namespaces of the server that it is in.
+    /// The server's namespaces that the pod uses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared: HostNamespaces,
 }
 
-/// Docker's default of ten seconds, which users expect.
+/// Returns the default stop grace period. It is ten seconds, as in Docker.
 pub const fn default_grace() -> Span {
     Span::seconds(10)
 }
-/// Longest wait for connections of a drained instance.
+/// Returns the default time that a draining instance waits for its connections.
 pub const fn default_drain() -> Span {
     Span::seconds(10)
 }
-/// Longest wait for a new instance to become healthy.
+/// Returns the default deadline for a new instance to become healthy.
 pub const fn default_healthy() -> Span {
     Span::seconds(30)
 }
 
 impl PodTemplate {
-    /// A pod of this one container, with every default.
+    /// Creates a pod of one container, with default settings.
     pub fn new(container: ContainerTemplate) -> Self {
         Self {
             containers: vec![container],
@@ -86,7 +87,8 @@ impl PodTemplate {
             shared: HostNamespaces::default(),
         }
     }
-    /// Memory that the pod reserves: the sum over its containers, or what an init container needs by itself if that is more.
+    /// Returns the pod's memory reservation: the sum over its regular containers, or the largest of any init container if that is
+    /// more.
     pub fn memory(&self) -> Bytes {
         Bytes(self.effective_reservation(|limits| limits.reserved_memory().0))
     }
@@ -100,20 +102,22 @@ impl PodTemplate {
         let mounts = self.containers.iter().flat_map(|container| &container.mounts);
         mounts.map(|mount| mount.source.as_str()).filter(|source| !source.starts_with('/'))
     }
-    /// Processor time that the pod reserves, as with memory.
+    /// Returns the pod's CPU reservation, which is computed like [`Self::memory`].
     pub fn cpu(&self) -> Cpu {
         Cpu(self.effective_reservation(|limits| limits.reserved_cpu().0))
     }
-    /// Whether the pod goes on when this container has ended with 0, since others wait for that.
+    /// Whether the pod keeps running after this container exits with 0. That holds for init containers, and for those whose
+    /// completion another container awaits.
     pub fn ends_early(&self, container: &ContainerTemplate) -> bool {
         container.init_container
             || self.containers.iter().flat_map(|other| &other.after).any(|after| after.awaits_completion_of(&container.name))
     }
-    /// How long its checks let it take to start before anything that fails counts: containers that wait for each other one after the other.
+    /// Returns how long the pod may take to start before failed checks count. The times of containers that wait for each other
+    /// add up.
     pub fn start_allowance(&self) -> Span {
         let own = |container: &ContainerTemplate| container.start_allowance().0;
         let mut all: BTreeMap<&Name, u64> = self.containers.iter().map(|container| (&container.name, own(container))).collect();
-        // As many rounds as the longest order has steps.
+        // One pass per container is enough for the longest dependency chain.
         for container in self.containers.iter().flat_map(|_| &self.containers).filter(|container| !container.after.is_empty()) {
             let before = container.after.iter().filter_map(|after| all.get(&after.name)).max().copied().unwrap_or_default();
             all.insert(&container.name, own(container).saturating_add(before));
@@ -125,7 +129,7 @@ impl PodTemplate {
 /// One container of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerTemplate {
-    /// Unique in the pod. `main` for a pod of one.
+    /// The name, which is unique in the pod. It is `main` in a pod of one container.
     pub name: Name,
     /// Image, resolved to a digest by admission.
     pub image: ImageRef,
@@ -150,80 +154,83 @@ pub struct ContainerTemplate {
     /// Host directories or named volumes mounted into the container.
     #[serde(default)]
     pub mounts: Vec<Mount>,
-    /// Paths of anonymous volumes. They are writable in a read-only root. A lone container's are removed with it; a job's are kept.
+    /// The paths of anonymous volumes. They are writable even with a read-only root. A standalone container's are removed with
+    /// it, and a job's are kept.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<String>,
     /// Anonymous volumes of other containers on its server, from `--volumes-from`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copied_volumes: Vec<CopiedVolume>,
-    /// Files that it is given, whatever its image has there.
+    /// The projected files. They hide any files that the image has at their paths.
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: Vec<ProjectedFile>,
-    /// Directories that hold nothing but such files, which may come and go while it runs.
+    /// Directories that hold only projected files. Their files can be added and removed while the container runs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub folders: Vec<String>,
-    /// What it is told when one of them has changed.
+    /// How the container is notified when a projected file changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_change: OnChange,
-    /// What the container may use, and what it reserves for placement.
+    /// The resource limits and reservations.
     #[serde(default)]
     pub limits: Limits,
-    /// How its health is found out. None: healthy when running.
+    /// The health check. Without any check, the container is healthy while it runs.
     #[serde(default)]
     pub health: Option<HealthCheck>,
-    /// What the image says about that, which counts when `health` is absent. Filled in by admission.
+    /// The image's health check, which applies if `health` is absent. Admission fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_health: Option<HealthCheck>,
-    /// When the image's check is tried, if not as the image says.
+    /// Overrides for the timing of the image's health check.
     #[serde(default, skip_serializing_if = "is_default")]
     pub image_pace: CheckTiming,
-    /// Probes that each do one thing.
+    /// The startup, readiness and liveness probes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub probes: Probes,
-    /// An init container: it runs to its end before the next one and, after the last of them, all others start. A pod whose init container
-    /// fails has failed. Never the first of the pod.
+    /// Whether this is an init container. Init containers run to completion one by one before the other containers start. If one
+    /// fails, the pod fails. The pod's first container cannot be one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub init_container: bool,
-    /// Containers of the same pod that have to be there before it begins. When one ends with 0 whose end another waits for, the pod goes on.
+    /// The containers of the same pod that must meet a condition before this one starts. A container whose completion is awaited
+    /// can exit with 0 without ending the pod.
     #[serde(default, skip_serializing_if = "is_default")]
     pub after: Vec<StartDependency>,
-    /// What happens when its program ends.
+    /// The restart policy.
     #[serde(default)]
     pub restart: Restart,
-    /// With [`Restart::OnFailure`], of a lone container: starts after the first, at most. Default: as many as it needs.
+    /// The maximum number of restarts of a standalone container with [`Restart::OnFailure`]. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts_max: Option<u32>,
-    /// Root in the container is an unprivileged user outside.
+    /// Maps root in the container to an unprivileged user on the server.
     #[serde(default)]
     pub user_namespace: bool,
     /// Root file system is read-only.
     #[serde(default)]
     pub read_only: bool,
-    /// A terminal instead of three pipes.
+    /// Gives the program a terminal instead of three pipes.
     #[serde(default)]
     pub terminal: bool,
     /// Keep standard input open.
     #[serde(default)]
     pub stdin: bool,
-    /// Somebody waits for it: its first output is kept for them.
+    /// Set if a client is about to attach. The program's first output is then buffered for that client.
     #[serde(default)]
     pub foreground: Option<Foreground>,
-    /// What it may do beyond its own walls.
+    /// The capabilities, devices and security options.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rights: Privileges,
-    /// How the kernel treats its programs.
+    /// Process and kernel settings, such as ulimits and sysctls.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Tuning,
-    /// What is kept of what it says.
+    /// The log settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
-    /// For system containers. Left out when nothing was said, so that older templates keep their digests.
+    /// The settings for system containers. They are omitted when default, so that older templates keep their digests.
     #[serde(default, skip_serializing_if = "SystemRules::is_default")]
     pub system: SystemRules,
 }
 
 impl PodTemplate {
-    /// What gives it power over its server or others on it, as the flags that ask for it. Whoever may not be root of a server may not ask for these.
+    /// Returns the flags of the settings that give the pod control over its server or other containers on it. Only a caller that
+    /// may be root on a server may request these.
     pub fn dangerous_flags(&self) -> Vec<&'static str> {
         let inside = self.containers.iter().flat_map(|container| {
             let host =
@@ -244,7 +251,7 @@ impl PodTemplate {
 }
 
 impl ContainerTemplate {
-    /// What this image says, with every default.
+    /// Creates a container template for this image, with default settings.
     pub fn new(name: Name, image: ImageRef) -> Self {
         Self {
             name,
@@ -281,11 +288,11 @@ impl ContainerTemplate {
             system: SystemRules::default(),
         }
     }
-    /// Each check and probe that there is.
+    /// Returns the effective health check and all probes.
     pub fn checks(&self) -> impl Iterator<Item = &HealthCheck> {
         self.check().into_iter().chain(self.probes.all().map(|(_, probe)| probe))
     }
-    /// How long its checks let it take to start before anything that fails counts.
+    /// Returns how long the container may take to start before failed checks count.
     pub fn start_allowance(&self) -> Span {
         let startup = self.probes.startup.as_ref();
         let startup =
@@ -293,25 +300,26 @@ impl ContainerTemplate {
         let others = self.check().into_iter().chain(&self.probes.readiness).map(|check| check.start_period).max();
         Span(startup.0.saturating_add(others.unwrap_or_default().0))
     }
-    /// The check that counts, if there is one. An init container ends, and its image's check says nothing of that.
+    /// Returns the effective health check, if any. An init container has none, because it runs to completion.
     pub fn check(&self) -> Option<&HealthCheck> {
         let given = self.health.as_ref().or(self.image_health.as_ref());
         given.filter(|check| check.probe != Probe::Off && !self.init_container)
     }
 }
 
-/// Who makes a container in the foreground connects to its program as soon as it runs, and gets all it says from the first byte on.
+/// Settings for a container that runs in the foreground. The client attaches as soon as the program runs, and receives its output
+/// from the first byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Foreground {
-    /// Columns and rows of their terminal, if it is to be the program's.
+    /// The columns and rows of the client's terminal, if the program gets a terminal.
     #[serde(default)]
     pub size: Option<(u16, u16)>,
 }
 
-/// An image by the name a person typed and, once admitted, the digest of its manifest.
+/// A reference to an image: the name that the user typed and, after admission, the digest of its manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct ImageRef {
-    /// As typed: `web`, `debian/bookworm`, `127.0.0.1:5000/nginx:1.29`.
+    /// The name as typed: `web`, `debian/bookworm`, `127.0.0.1:5000/nginx:1.29`.
     pub name: String,
     /// `sha256:<64 hex digits>` of the manifest. Admission always fills it in.
     #[serde(default)]
@@ -325,16 +333,17 @@ pub struct Mount {
     pub source: String,
     /// Absolute path in the container.
     pub target: String,
-    /// Cannot be written.
+    /// Whether the mount is read-only.
     #[serde(default)]
     pub read_only: bool,
-    /// A path on the server that is not there is made a directory, as docker's `-v` does it; else the container does not start.
+    /// Creates a missing source path as a directory, as Docker's `-v` does. Otherwise a missing path prevents the container from
+    /// starting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub create: bool,
     /// Mount only this path of the volume. It is created as a directory if it is missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subpath: Option<String>,
-    /// Do not fill a new volume with what the image has at the target.
+    /// Does not copy the image's files at the target into a new volume.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_copy: bool,
 }
@@ -347,20 +356,21 @@ pub struct CopiedVolume {
     pub from: String,
     /// Absolute path in both containers.
     pub path: String,
-    /// A mount that replaces the copy is read-only too.
+    /// Whether a mount that replaces the copy is also read-only.
     #[serde(default)]
     pub read_only: bool,
 }
 
-/// What happens when a container's program ends.
+/// The restart policy for a container whose program exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Default, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Restart {
-    /// Nothing: it stays ended.
+    /// The container is not restarted.
     #[default]
     No,
-    /// Started again after a non-zero exit, with back-off.
+    /// The container is restarted after a non-zero exit, with back-off.
     OnFailure,
-    /// Started again always, with back-off, unless somebody has stopped it. Only a whole system that was shut down from inside stays down.
+    /// The container is always restarted, with back-off, unless a user stopped it. A system container that was shut down from
+    /// inside stays down.
     Always,
 }

@@ -1,4 +1,4 @@
-//! Virtual addresses of jobs: one address that stays, and that every server leads to the instances which serve.
+//! Virtual addresses of jobs. A job's virtual address is stable, and every server routes it to the ready instances.
 
 use crate::{Error, Name, Result};
 use schemars::JsonSchema;
@@ -10,14 +10,15 @@ use super::Protocol;
 /// The largest weight: enough to write shares as percentages.
 const WEIGHT_MAX: u16 = 100;
 
-/// A job's virtual address. The kernel of whoever connects to it picks an instance, so there is no program in between.
+/// A job's virtual address. The kernel on the client's server picks an instance, so no proxy is involved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Vip {
-    /// In the first subnet of the cluster's range, which no server has. When it is asked for: the next free one when absent.
+    /// The address, in the first subnet of the cluster's range, which no server uses. If a request omits it, the next free one is
+    /// allocated.
     #[serde(default)]
     pub address: Option<Ipv4Addr>,
-    /// Ports that it answers at. When it is asked for: those that the job publishes when there are none.
+    /// The ports that the address serves. If a request has none, the job's published ports are used.
     #[serde(default)]
     pub ports: Vec<VipPort>,
     /// How connections are spread.
@@ -31,9 +32,9 @@ pub struct Vip {
 /// A port of a virtual address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VipPort {
-    /// At the address.
+    /// The port at the virtual address.
     pub port: u16,
-    /// In the containers.
+    /// The port in the containers.
     pub target: u16,
     /// Number of consecutive ports, which begin at `port` and at `target`. Default: 1.
     #[serde(default = "super::one_port", skip_serializing_if = "super::is_one_port")]
@@ -47,10 +48,10 @@ pub struct VipPort {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Spread {
-    /// One after the other.
+    /// Round robin.
     #[default]
     Turns,
-    /// Those of one client go to one instance, as long as there are the same instances.
+    /// Connections from one client go to the same instance, as long as the set of instances is unchanged.
     Source,
 }
 
@@ -60,7 +61,7 @@ impl Vip {
         self.weights.get(server).copied().and_then(NonZeroU16::new).unwrap_or(NonZeroU16::MIN)
     }
 
-    /// Refuses ports and weights that cannot be.
+    /// Returns an error if a port or weight is invalid.
     pub fn check(&self) -> Result<()> {
         if let Some((server, weight)) = self.weights.iter().find(|(_, weight)| !(1..=WEIGHT_MAX).contains(*weight)) {
             return Err(Error::usage(format!("weight {weight} of server {server} is out of range: use 1 to {WEIGHT_MAX}")));

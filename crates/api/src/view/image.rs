@@ -1,4 +1,4 @@
-//! What is asked for of images: pulls and pushes, logins, base systems, and what is made of containers.
+//! Image requests: pull, push, login, bootstrap, and the commit, clone and snapshot of containers.
 
 use crate::{
     image::registry::external::RegistryConnection,
@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 /// A pull from a registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PullRequest {
-    /// Reference as typed.
+    /// The image reference as the user typed it.
     pub image: String,
-    /// On which server; the manager's own when absent.
+    /// The server to pull on. Default: the manager's own.
     #[serde(default)]
     pub server: Option<Name>,
     /// The registry's certificate is not verified, and plain HTTP is used if it does not speak TLS.
     #[serde(default)]
     pub insecure: bool,
-    /// Who asks there; nobody when absent.
+    /// The credentials for the registry. If absent, the pull is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Login>,
-    /// Registries that are asked first ([`crate::registry::outside::Outside::mirrors`]). The manager fills it in.
+    /// The mirrors to try first ([`crate::registry::outside::ExternalRegistry::mirrors`]). The manager fills them in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<String>,
     /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
@@ -30,21 +30,21 @@ pub struct PullRequest {
 }
 
 impl PullRequest {
-    /// Of this image, by nobody in particular.
+    /// Creates an anonymous pull request for this image.
     pub fn new(image: &str) -> Self {
         Self { image: image.to_owned(), ..Self::default() }
     }
 }
 
-/// Whether a registry takes a login.
+/// A request to check that a registry accepts a login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoginRequest {
-    /// The registry, as in names of images.
+    /// The registry, as it appears in image names.
     pub registry: String,
     /// The registry's certificate is not verified, and plain HTTP is used if it does not speak TLS.
     #[serde(default)]
     pub insecure: bool,
-    /// Who asks.
+    /// The credentials to check.
     pub login: Login,
     /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
     #[serde(default, skip_serializing_if = "RegistryConnection::is_default")]
@@ -54,14 +54,14 @@ pub struct LoginRequest {
 /// A push of an image of the cluster to a registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PushRequest {
-    /// Name in the cluster; its digest when it goes to an agent.
+    /// The image's name in the cluster. In a request to an agent, it is the image's digest.
     pub image: String,
     /// Reference in the registry.
     pub to: String,
     /// The registry's certificate is not verified, and plain HTTP is used if it does not speak TLS.
     #[serde(default)]
     pub insecure: bool,
-    /// Who asks there; nobody when absent.
+    /// The credentials for the registry. If absent, the push is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Login>,
     /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.
@@ -69,7 +69,7 @@ pub struct PushRequest {
     pub connection: RegistryConnection,
 }
 
-/// Name and password at a registry.
+/// The credentials for a registry.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Login {
     /// Name, or `<token>` if the password is an identity token.
@@ -94,32 +94,32 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// How an image leaves as an archive.
+/// The archive format of an exported image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ArchiveFormat {
     /// An OCI image layout.
     #[default]
     Oci,
-    /// As `docker save` writes it.
+    /// The format of `docker save`.
     DockerArchive,
 }
 
-/// What is to go from, or went from, content stores.
+/// The result of pruning images, or the expected result in a dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pruned {
-    /// Names.
+    /// The number of image names removed.
     pub names: usize,
-    /// Bytes on all servers' disks.
+    /// The disk space freed on all servers together.
     pub freed: Bytes,
 }
 
-/// A base system from the distribution's packages.
+/// A request to build a base image from a distribution's packages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootstrapRequest {
     /// `debian` or `ubuntu`.
     pub distribution: String,
-    /// `bookworm`.
+    /// The distribution's release, such as `bookworm`.
     pub release: String,
     /// Further packages.
     #[serde(default)]
@@ -127,78 +127,78 @@ pub struct BootstrapRequest {
     /// Name of the image; `<distribution>/<release>` when absent.
     #[serde(default)]
     pub name: Option<String>,
-    /// Program to run. A whole system when absent: systemd as its init unless another is among the packages.
+    /// The program to run. If empty, the image is a system image, with systemd as its init unless the packages include another.
     #[serde(default)]
     pub command: Vec<String>,
-    /// On which server.
+    /// The server to build on.
     #[serde(default)]
     pub server: Option<Name>,
 }
 
-/// Make an image of a container as it stands.
+/// A request to create an image from a container's current files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommitRequest {
     /// Name of the image.
     pub image: String,
-    /// What it is, for its history.
+    /// A comment for the image's history.
     #[serde(default)]
     pub comment: String,
-    /// Hold the container still while it is read.
+    /// Pauses the container while its files are read.
     #[serde(default = "yes")]
     pub pause: bool,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// Make a container out of another as it stands.
+/// A request to create a container from another container's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CloneRequest {
-    /// Name of the new one.
+    /// The name of the new container.
     pub name: Name,
-    /// Where it goes; chosen when absent.
+    /// The server for the new container. If absent, the planner chooses one.
     #[serde(default)]
     pub server: Option<Name>,
-    /// Start it.
+    /// Starts the new container.
     #[serde(default)]
     pub start: bool,
-    /// Hold the container still while it is read.
+    /// Pauses the source container while its files are read.
     #[serde(default = "yes")]
     pub pause: bool,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// Keep a container's files as they are now.
+/// A request to take a snapshot of a container's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotRequest {
-    /// Also take a snapshot of its volumes, at the same moment.
+    /// Also takes a snapshot of the container's volumes, at the same moment.
     #[serde(default)]
     pub volumes: bool,
-    /// How long it is kept. Default: until it is deleted.
+    /// How long the snapshot is kept. Default: until it is deleted.
     #[serde(default)]
     pub expire: Option<crate::Span>,
     /// Name of the snapshot; `snap0`, `snap1`… when absent.
     #[serde(default)]
     pub name: Option<String>,
-    /// Hold the container still while it is read.
+    /// Pauses the container while its files are read.
     #[serde(default = "yes")]
     pub pause: bool,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// To an agent: make an image of a container of one of its instances.
+/// The manager's request to an agent to create an image from one container of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitOrder {
-    /// Which container; the first when absent.
+    /// The container's name. Default: the first container.
     #[serde(default)]
     pub container: Option<Name>,
-    /// Hold the whole instance still meanwhile.
+    /// Pauses the whole instance during the commit.
     pub pause: bool,
-    /// What the image says otherwise than the one the container was made of.
+    /// The changes to the configuration of the container's original image.
     pub change: crate::image::ConfigChange,
 }
 

@@ -1,53 +1,52 @@
-//! Where an instance stands, in one word.
+//! The one-word state of an instance.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Where a container or an instance of a job stands, as lists show it.
+/// The state of a container or a job's instance, as lists show it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum InstanceState {
     /// No server has been chosen.
     #[default]
     Waiting,
-    /// Its server has been chosen and has said nothing of it.
+    /// A server has been chosen, but has not reported the instance yet.
     Placed,
-    /// Its server knows of it.
+    /// The server has received the instance, but has not started it yet.
     Pending,
-    /// Its image is being fetched.
+    /// The image is being fetched.
     Pulling,
-    /// Its files, network and processes are being made.
+    /// The instance's files, network and processes are being created.
     Starting,
-    /// Its program runs.
+    /// The program is running.
     Running,
-    /// Its program runs and cannot take requests for now.
+    /// The program is running, but cannot accept requests at the moment.
     #[serde(rename = "not ready")]
     NotReady,
-    /// Its program runs and its checks fail.
+    /// The program is running, and its checks fail.
     Unhealthy,
-    /// Its processes are held still.
+    /// The instance's processes are paused.
     Frozen,
-    /// Another has taken over. It runs for its last connections.
+    /// The instance has been replaced, and runs until its last connections close.
     Draining,
-    /// Its program ended and will be started again after a pause.
+    /// The program exited, and will be restarted after a delay.
     BackOff,
-    /// It is being stopped.
+    /// The instance is being stopped.
     Stopping,
-    /// It was stopped, or never started.
+    /// The instance was stopped, or never started.
     Stopped,
-    /// Its program ended.
+    /// The program has exited.
     Exited,
-    /// It could not be started, or kept ending.
+    /// The instance could not be started, or kept exiting.
     Failed,
-    /// It is being removed.
+    /// The instance is being removed.
     Removing,
-    /// Its server does not answer.
+    /// The instance's server does not respond.
     Unknown,
 }
 
 impl InstanceState {
-    /// All of them.
     pub const ALL: [Self; 17] = [
         Self::Waiting,
         Self::Placed,
@@ -68,7 +67,7 @@ impl InstanceState {
         Self::Unknown,
     ];
 
-    /// As people read and type it.
+    /// Returns the state's name, as users read and type it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",

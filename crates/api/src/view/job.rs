@@ -1,4 +1,4 @@
-//! Requests that make and change jobs.
+//! Requests that create and change jobs.
 
 use super::ChangeSummary;
 use crate::{
@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Make a job. `base` may be a container, whose template is taken, or an image.
+/// A request to create a job. `base` is an image, or a container whose template is copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobRequest {
     /// A container or an image.
@@ -17,20 +17,20 @@ pub struct JobRequest {
     /// Name of the job; the base's last part when absent.
     #[serde(default)]
     pub name: Option<Name>,
-    /// As typed, so that `-1` gets a sentence.
+    /// The number of instances. It is signed so that `-1` produces a helpful error.
     pub count: i64,
     /// Changes to the base's template; its image is ignored.
     pub template: Option<PodTemplate>,
-    /// Where instances go.
+    /// The constraints and strategy for placing instances.
     #[serde(default)]
     pub placement: crate::spec::PlacementRules,
-    /// How upgrades proceed.
+    /// The settings for rolling upgrades.
     #[serde(default)]
     pub update: crate::spec::UpdateRules,
-    /// One address for all instances.
+    /// A virtual address that balances connections across all instances.
     #[serde(default)]
     pub vip: Option<crate::spec::Vip>,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -38,18 +38,18 @@ pub struct JobRequest {
 /// Scale a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaleRequest {
-    /// The number, or the difference.
+    /// The new number of instances, or the change in number if `relative` is set.
     pub count: i64,
-    /// `count` is a difference.
+    /// Whether `count` is added to the current number.
     #[serde(default)]
     pub relative: bool,
-    /// New group.
+    /// The new placement group.
     #[serde(default)]
     pub group: Option<Name>,
     /// New limit of instances on one server.
     #[serde(default)]
     pub per_server: Option<u32>,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -57,56 +57,56 @@ pub struct ScaleRequest {
 /// Upgrade a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpgradeRequest {
-    /// New image; the base looked at afresh when absent.
+    /// The new image. If absent, the job's base is resolved again.
     #[serde(default)]
     pub image: Option<String>,
-    /// Wait between batches.
+    /// The delay between two batches.
     #[serde(default)]
     pub interval: Option<Span>,
-    /// Instances at a time.
+    /// The number of instances to replace at a time.
     #[serde(default)]
     pub parallel: Option<u32>,
-    /// How long new instances must stay healthy, in this upgrade. When absent, at least ten seconds; a rollback to what ran
-    /// before is not watched.
+    /// How long new instances must stay healthy in this upgrade. Default: at least ten seconds. A rollback to a revision that ran
+    /// before is not monitored.
     #[serde(default)]
     pub monitor: Option<Span>,
-    /// Environment added or replaced.
+    /// Environment variables to add or replace.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
     /// Replaces the command.
     #[serde(default)]
     pub command: Option<Vec<String>>,
-    /// Replaces the limits that it names. The others stay.
+    /// The limits to replace. Limits that are not set here stay unchanged.
     #[serde(default)]
     pub limits: Option<crate::spec::Limits>,
-    /// Configs and secrets to add. One replaces the file at its path.
+    /// The configs and secrets to add. Each replaces any projected file at its path.
     #[serde(default)]
     pub files: Vec<crate::spec::ProjectedFile>,
-    /// Configs and secrets to take away first.
+    /// The configs and secrets to remove, before `files` are added.
     #[serde(default)]
     pub remove_files: Vec<crate::spec::Source>,
-    /// Go back to this revision instead (0: the one before).
+    /// Rolls back to this revision instead of upgrading. The value 0 means the previous one.
     #[serde(default)]
     pub rollback: Option<u32>,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
 
 impl UpgradeRequest {
-    /// Whether it adds or removes configs or secrets.
+    /// Whether the upgrade adds or removes configs or secrets.
     pub const fn changes_files(&self) -> bool {
         !self.files.is_empty() || !self.remove_files.is_empty()
     }
 }
 
-/// What making a job answers.
+/// The response to creating a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JobMade")]
 pub struct JobCreated {
-    /// Its name, which follows from its base if none was given.
+    /// The job's name. It is derived from the base if the request had none.
     pub name: Name,
-    /// What was written.
+    /// The summary of the change.
     #[serde(flatten)]
     pub changed: ChangeSummary,
 }

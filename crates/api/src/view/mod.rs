@@ -1,4 +1,4 @@
-//! What the API answers, and what it is asked: the stable JSON contract behind every list and every `-o json`.
+//! The API's request and response types. They are the stable JSON contract behind every list and every `-o json`.
 
 mod image;
 mod instance_state;
@@ -35,67 +35,67 @@ use std::{
     sync::Arc,
 };
 
-/// Who answers.
+/// The manager's version and the cluster's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Version {
-    /// Of the binary.
+    /// The version of the Roost binary.
     pub version: String,
-    /// Of what is stored and transmitted: [`crate::FORMAT_VERSION`].
+    /// The version of the stored and transmitted formats: [`crate::FORMAT_VERSION`].
     pub format: u32,
     /// The cluster's name.
     pub cluster: Name,
-    /// Names end in this.
+    /// The cluster's DNS domain.
     pub domain: String,
 }
 
-/// A server asks to join.
+/// A server's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinRequest {
-    /// The token a person was given (the secret part).
+    /// The secret part of the join token.
     pub secret: String,
-    /// Name it would like.
+    /// The requested server name.
     pub name: Name,
-    /// Address other servers reach it at; the one it connects from when absent.
+    /// The address at which other servers reach this one. Default: the address that it connects from.
     pub address: Option<IpAddr>,
-    /// Subnet it would like; the next free one when absent.
+    /// The requested container subnet. Default: the next free one.
     pub subnet: Option<ipnet::Ipv4Net>,
     /// Certificate signing request, PEM.
     pub csr: String,
-    /// What it has.
+    /// The server's hardware and software.
     pub facts: ServerFacts,
-    /// Labels.
+    /// The server's labels, for placement constraints.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
 }
 
-/// It may.
+/// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JoinAnswer")]
 pub struct JoinResponse {
-    /// The server as recorded.
+    /// The server's new record.
     pub server: ServerSpec,
-    /// Its certificate, PEM.
+    /// The server's certificate, in PEM.
     pub certificate: String,
-    /// The cluster's authority, PEM.
+    /// The cluster's CA certificate, in PEM.
     pub authority: String,
 }
 
-/// A token. The secret is shown once, when it is made.
+/// A join, registry or API token. Its secret is shown only once, when it is created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Token {
     /// First characters of the hash of the secret.
     pub id: String,
-    /// The whole token (address, fingerprint of the authority, secret), only in the answer to its making.
+    /// The whole token: address, CA fingerprint and secret. It appears only in the response to its creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// Until when it may be used.
+    /// The expiry time.
     pub expires: Timestamp,
-    /// How often it may still be used.
+    /// The number of remaining uses.
     pub uses_left: u32,
-    /// What it allows at the registry, when it is for that; servers do not join with it then.
+    /// The access that a registry token grants. Servers cannot join with such a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<Access>,
-    /// Its role and last use, when it is for the API.
+    /// The role and last use of an API token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<crate::cluster::access::ApiToken>,
 }
@@ -103,106 +103,106 @@ pub struct Token {
 /// A server in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerView {
-    /// As recorded.
+    /// The server's record.
     #[serde(flatten)]
     pub spec: ServerSpec,
-    /// Whether it is there.
+    /// Whether the server is up.
     pub liveness: Liveness,
-    /// Instances placed on it.
+    /// The number of instances placed on the server.
     pub instances: u32,
-    /// Reserved by them.
+    /// The memory that the server's instances reserve.
     pub reserved_memory: Bytes,
-    /// Reserved by them, thousandths of a core.
+    /// The CPU that the server's instances reserve, in thousandths of a core.
     pub reserved_cpu: u32,
-    /// In use.
+    /// The server's current resource usage.
     pub usage: crate::report::ServerUsage,
-    /// What its agent complains about.
+    /// The problems that the server's agent reports.
     pub problems: Vec<String>,
 }
 
 /// A container or instance in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerView {
-    /// `web/3` or `c1`.
+    /// The name, such as `web/3` for a job's instance or `c1` for a standalone container.
     pub name: String,
-    /// The instance, once placed.
+    /// The instance id, once the container is placed.
     pub id: Option<InstanceId>,
-    /// Its job, if it is an instance of one.
+    /// The job that the instance belongs to, if any.
     pub job: Option<Name>,
-    /// Its number in the job, from 1. A container that is no job's has 1.
+    /// The slot number in the job, starting at 1. It is 1 for a standalone container.
     pub slot: u32,
-    /// Application or system.
+    /// Whether this is an application or a system container.
     pub kind: ContainerKind,
-    /// Image as typed.
+    /// The image name as the user typed it.
     pub image: String,
-    /// Image by digest.
+    /// The digest of the image's manifest.
     pub digest: Option<String>,
-    /// Where it is.
+    /// The server that the container is placed on.
     pub server: Option<Name>,
-    /// Its address.
+    /// The container's IPv4 address.
     pub address: Option<Ipv4Addr>,
-    /// In words: `running`, `waiting`, `pulling`, …, `unknown` when its server does not answer.
+    /// The state shown in lists, such as `running`, `waiting` or `pulling`. It is `unknown` if the server does not respond.
     pub state: InstanceState,
-    /// Where its agent says it stands.
+    /// The lifecycle phase that the agent reports.
     pub phase: Option<Phase>,
-    /// What the plan wants of it.
+    /// The desired state according to the plan.
     pub wanted: Option<Wanted>,
     /// Whether checks pass.
     pub health: Option<Health>,
-    /// It has a check; without one it is healthy as soon as it runs.
+    /// Whether the container has a health check. Without one, it is healthy as soon as it runs.
     #[serde(default)]
     pub checked: bool,
-    /// It waits for something that will not come by itself.
+    /// Whether the container is waiting for something that needs the user's intervention.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
-    /// Sentence about state or health.
+    /// A message that explains the state or health.
     pub message: Option<String>,
     /// Last lines of output after a failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<String>,
-    /// Main process on its server.
+    /// The id of the main process on the server.
     pub pid: Option<u32>,
-    /// When it was made: a lone container by somebody, an instance by the plan.
+    /// The creation time: by the user for a standalone container, or by the planner for a job's instance.
     #[serde(default)]
     pub created: Option<Timestamp>,
     /// When the current run began.
     pub started: Option<Timestamp>,
     /// Exit code of the last run that ended.
     pub exit_code: Option<i32>,
-    /// Starts after the first.
+    /// The number of restarts.
     pub restarts: u32,
-    /// The job's revision it runs; 0 for a lone container.
+    /// The job revision that the instance runs. It is 0 for a standalone container.
     pub revision: u32,
     /// Published ports.
     pub publish: Vec<PublishedPort>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// What it may use.
+    /// The requested resource limits.
     #[serde(default)]
     pub limits: Limits,
-    /// What its server holds it to now; nothing while it does not run.
+    /// The limits that the server currently enforces. They are absent while the container is not running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits_in_force: Option<Limits>,
-    /// Its addresses in the networks that it has joined.
+    /// The container's addresses in the additional networks that it has joined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
-    /// Its IPv6 addresses with their prefix lengths, by network.
+    /// The container's IPv6 addresses with their prefix lengths, by network.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub ipv6: std::collections::BTreeMap<Name, ipnet::Ipv6Net>,
 }
 
-/// A container or instance whole: how it stands, what it was made of, and what its image says.
+/// The details of a container or instance: its state, template and image configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerDetail {
-    /// As in a list.
+    /// The fields that lists also show.
     #[serde(flatten)]
     pub view: ContainerView,
-    /// What it was made of.
+    /// The template that the container was created from.
     pub template: Arc<PodTemplate>,
-    /// How its image says that it is run; nothing when that image has no name any more.
+    /// The image's run configuration. It is absent if the image no longer has a name.
     #[serde(default)]
     pub image_config: Option<ImageConfig>,
-    /// It is removed as soon as its program ends.
+    /// Whether the container is removed as soon as its program exits.
     #[serde(default)]
     pub remove_on_exit: bool,
 }
@@ -210,78 +210,79 @@ pub struct ContainerDetail {
 /// A job in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {
-    /// As asked for.
+    /// The job's spec.
     #[serde(flatten)]
     pub spec: JobSpec,
     /// Instances that are healthy, on the current revision.
     pub healthy: u32,
     /// Instances that run.
     pub running: u32,
-    /// Slots whose program has ended well and is not started again.
+    /// The number of slots whose program exited with 0 and is not restarted.
     #[serde(default)]
     pub completed: u32,
-    /// Slots that wait for a place, and why.
+    /// The slots that are waiting for placement, with the reasons.
     pub waiting: Vec<crate::plan::Waiting>,
-    /// They wait for something that will not come by itself.
+    /// Whether the waiting slots need the user's intervention.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
-    /// How the instance that failed last has ended: a sentence, then its last lines. Absent once all slots have served for a while.
+    /// The most recent instance failure: a message, then the instance's last output lines. It is absent once all slots have been
+    /// ready for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// The upgrade under way or last ended.
+    /// The current or most recent upgrade.
     pub rollout: Option<Rollout>,
     /// Every instance.
     pub instances: Vec<ContainerView>,
-    /// It has been deleted and its last instances are going.
+    /// Whether the job has been deleted and its last instances are being removed.
     pub deleting: bool,
 }
 
-/// Make a container.
+/// A request to create a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContainerRequest {
-    /// As in [`ContainerSpec`]; admission fills in digests and defaults.
+    /// The container's spec. Admission fills in digests and defaults.
     pub spec: ContainerSpec,
-    /// Only say what would be done.
+    /// Only reports what would be done.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// Change what a container may use, without restarting it. What is absent stays as it is.
+/// A request to change a container's resource limits without restarting it. Absent limits stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LimitsRequest {
-    /// Memory.
+    /// The memory limit.
     #[serde(default)]
     pub memory: Option<Bytes>,
-    /// Processor time.
+    /// The CPU quota.
     #[serde(default)]
     pub cpu: Option<Cpu>,
-    /// Processes and threads.
+    /// The maximum number of processes and threads.
     #[serde(default)]
     pub pids: Option<u32>,
-    /// Its files and logs on disk.
+    /// The disk limit for the container's files and logs.
     #[serde(default)]
     pub disk: Option<Bytes>,
-    /// Limits to take away.
+    /// The limits to remove.
     #[serde(default)]
     pub without: Vec<LimitName>,
 }
 
-/// One of [`Limits`].
+/// The name of one of the [`Limits`], for removing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitName {
-    /// Memory.
+    /// The memory limit.
     Memory,
-    /// Processor time.
+    /// The CPU quota.
     Cpu,
-    /// Processes and threads: back to the default.
+    /// The limit on processes and threads. Removing it restores the default.
     Pids,
-    /// Its files and logs on disk: back to the default.
+    /// The disk limit for files and logs. Removing it restores the default.
     Disk,
 }
 
 impl LimitsRequest {
-    /// What the limits are after this change.
+    /// Returns the limits that result from this change.
     pub fn applied_to(&self, before: &Limits) -> Limits {
         let kept = |name| !self.without.contains(&name);
         Limits {
@@ -294,82 +295,82 @@ impl LimitsRequest {
     }
 }
 
-/// What a change answers: what was written, and at which revision, so that a watcher can begin there.
+/// The response to a change: what was written, and the store revision from which a client can watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Changed")]
 pub struct ChangeSummary {
     /// Revision of the commit; 0 for a dry run or when nothing changed.
     pub revision: u64,
-    /// Nothing had to be changed.
+    /// Whether nothing had to be changed.
     pub unchanged: bool,
-    /// What was, or would be, done, a line each.
+    /// One line for each action that was taken, or would be in a dry run.
     pub summary: Vec<String>,
 }
 
 /// A named volume on a server. Several servers may each have one of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeView {
-    /// Its name.
+    /// The volume's name.
     pub name: String,
-    /// Where it is. Absent for a shared volume, and for one that waits for its first container.
+    /// The server that has the data. It is absent for a shared volume, and for one that no container has used yet.
     pub server: Option<Name>,
-    /// Containers and jobs that mount it, also those that are stopped.
+    /// The containers and jobs that mount the volume, including stopped ones.
     pub used_by: Vec<Name>,
-    /// Absent for a volume that a first mount has made.
+    /// The volume's record. It is absent for a volume that was created implicitly by its first mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<crate::volume::Volume>,
 }
 
 impl VolumeView {
-    /// Whether it comes and goes with a share.
+    /// Whether the volume is a share's whole directory, and is therefore created and deleted with the share.
     pub fn is_whole_share(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.storage.is_whole_share(&self.name))
     }
 }
 
-/// Use of one instance with its name.
+/// The resource usage of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StatsView {
-    /// `web/3` or `c1`.
+    /// The instance's name, such as `web/3` or `c1`.
     pub name: String,
-    /// Where.
+    /// The server that the instance runs on.
     pub server: Name,
-    /// Use.
+    /// The current usage.
     #[serde(flatten)]
     pub stats: InstanceStats,
     /// Memory limit, if any.
     pub memory_limit: Option<Bytes>,
-    /// When it was read.
+    /// The time of the measurement.
     pub at: Timestamp,
-    /// How it was before, the oldest first, when that was asked for.
+    /// Past samples, oldest first, if they were requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
 }
 
-/// What a container has on the disk of its server.
+/// A container's disk usage on its server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SizeView {
-    /// Files that it has made or changed, volumes and logs excepted.
+    /// The size of the files that the container created or changed, excluding volumes and logs.
     pub written: Bytes,
 }
 
-/// Whether names and routes have arrived everywhere.
+/// Whether all servers have applied the current DNS names and routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Settled")]
 pub struct PropagationStatus {
-    /// Living servers that do not have them yet. Waited for in vain, for as long as a server may be slow.
+    /// The live servers that had not applied them when the wait timed out.
     pub behind: Vec<Name>,
 }
 
-/// Why something is as it is.
+/// An explanation of an object's current state, as `roost why` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Why")]
 pub struct Explanation {
-    /// One sentence.
+    /// The explanation in one sentence.
     pub answer: String,
-    /// Facts it rests on, a line each.
+    /// The supporting facts, one per line.
     pub facts: Vec<String>,
-    /// What would change it.
+    /// A suggested remedy.
     pub fix: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Services and checks as people see them.
+//! The API's views and requests for the services and checks of service discovery.
 
 use crate::{
     primitives::{name::Name, quantity::Span},
@@ -9,29 +9,29 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A service or a check, of one instance that offers or has it.
+/// A service or a check of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceView {
-    /// Which of the two.
+    /// Whether this is a service or a check.
     pub kind: ServiceKind,
-    /// Its name: that which a service is found under.
+    /// The name of the service or check. Clients discover a service under this name.
     pub name: String,
-    /// Whose it is: `c1`, `web/3`. None: somebody's outside of the cluster's containers.
+    /// The owning container or instance, such as `c1` or `web/3`. It is absent for an external service.
     #[serde(default)]
     pub container: Option<String>,
-    /// Where that is, once it has a place.
+    /// The container's server, once it is placed.
     #[serde(default)]
     pub server: Option<Name>,
-    /// Where a service is reached, with its port: that of a container while it runs.
+    /// The service's address and port. For a container, it is present while the container runs.
     #[serde(default)]
     pub address: Option<String>,
-    /// Words that tell instances of a service apart.
+    /// The tags, which distinguish the instances of a service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    /// What a check tries.
+    /// The probe that a check runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe: Option<Probe>,
-    /// Whether it is well. None: its container does not run, and nobody is told of it.
+    /// The health state. It is absent if the container is not running, in which case discovery does not list it.
     #[serde(default)]
     pub state: Option<CheckState>,
     /// Why a check fails.
@@ -39,17 +39,17 @@ pub struct ServiceView {
     pub output: Option<String>,
 }
 
-/// A service or a check outside of the cluster's containers, to be made known to all endpoints.
+/// A request to register an external service or check with all discovery endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// Its name.
+    /// The name of the service or check.
     pub name: Name,
-    /// An address or a host name, where a service is, or a check is made.
+    /// The address or host name of the service, or of the check's target.
     pub host: String,
     /// The port.
     pub port: u16,
-    /// What is tried there. None: it is a service.
+    /// The check to run. If absent, the request registers a service.
     #[serde(default)]
     pub check: Option<ExternalCheck>,
     /// The tags of a service.
@@ -60,7 +60,7 @@ pub struct PublishRequest {
     pub options: ExternalCheckOptions,
 }
 
-/// The options of a check that endpoints run.
+/// The options of an external check, which the discovery endpoints run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "OutsideOptions")]
@@ -79,9 +79,9 @@ pub struct ExternalCheckOptions {
     pub headers: BTreeMap<String, String>,
     /// The HTTP request body.
     pub data: Option<String>,
-    /// The time between two tries. Default: 5 s.
+    /// The time between probes. Default: 5 s.
     pub interval: Option<Span>,
-    /// The time that one try may take. Default: 3 s.
+    /// The timeout for one probe. Default: 3 s.
     pub timeout: Option<Span>,
 }
 
@@ -91,20 +91,20 @@ impl ExternalCheckOptions {
     }
 }
 
-/// What endpoints try of something outside.
+/// The probe that discovery endpoints run against an external service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "OutsideCheck")]
 pub enum ExternalCheck {
-    /// A connection.
+    /// A TCP connection.
     Tcp,
-    /// A request of this path, beginning with `/`.
+    /// An HTTP request for this path, which starts with `/`.
     Http(String),
     /// The health protocol of gRPC for this service, or for the whole server when the name is empty.
     Grpc(String),
 }
 
-/// What a line in the list of services is.
+/// The kind of an entry in the list of services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceKind {

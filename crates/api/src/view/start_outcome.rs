@@ -1,4 +1,4 @@
-//! How a container that shall run came out, if it has: in the same words for whoever waits for it.
+//! Determines whether a container started successfully, so that every caller that waits for one reports the same result.
 
 use super::{ContainerView, InstanceState};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl InstanceState {
-    /// The state of an instance that its agent reports on.
+    /// Derives an instance's state from its desired state and its agent's report.
     pub fn from_report(wanted: Wanted, report: &InstanceReport) -> Self {
         match (wanted, report.phase) {
             (Wanted::Drain, Phase::Running) => Self::Draining,
@@ -28,7 +28,8 @@ impl InstanceState {
 }
 
 impl ContainerView {
-    /// It runs and is healthy, or has done its work; or it will not. None: that is open, or nobody hears of it.
+    /// Returns `Ok` if the container is healthy or exited with 0, and an error if it failed or is stuck. Returns `None` while the
+    /// outcome is open or the server is lost.
     pub fn outcome(&self) -> Option<Result<(), Error>> {
         match (self.phase, self.health) {
             _ if self.is_server_lost() => None,
@@ -44,18 +45,18 @@ impl ContainerView {
         }
     }
 
-    /// Why it waits, when waiting longer does not help.
+    /// Returns the error for a container that is stuck waiting for placement.
     fn placement_error(&self) -> Error {
         let why = self.message.clone().unwrap_or_default();
         Error::not_placed(format!("{} waits: {why}", self.name)).hint(format!("see: roost why {}", self.name))
     }
 
-    /// Its server is lost: nobody hears how it is, and what it shall do it hears later.
+    /// Whether the container's server is lost. Its state is then unknown, and changes take effect only when the server returns.
     pub fn is_server_lost(&self) -> bool {
         self.state == InstanceState::Unknown
     }
 
-    /// Why it failed, with its last lines.
+    /// Returns the error for a failed container, with its last output lines.
     pub fn failure(&self) -> Error {
         let why = self.message.clone().unwrap_or_else(|| "it could not be started".to_owned());
         let mut error = Error::not_placed(format!("{} failed: {why}", self.name));

@@ -1,16 +1,16 @@
-//! The answer to `GET /v1/whoami`.
+//! The response to `GET /v1/whoami`.
 
 use super::Token;
 use crate::{Name, cluster::access::Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Who the caller is, and to which cluster it speaks.
+/// The caller's identity, and the cluster that it is connected to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Whoami {
     /// The cluster's name.
     pub cluster: Name,
-    /// What the caller may do.
+    /// The caller's role.
     pub role: Role,
     /// The caller's token, without its secret. Root on a server has none.
     pub token: Option<Token>,

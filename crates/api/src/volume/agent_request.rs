@@ -1,4 +1,4 @@
-//! What the manager and the agents ask each other about volumes: `POST /v1/volumes:<verb>` on an agent.
+//! The internal volume requests that the manager and the agents send to an agent: `POST /v1/volumes:<verb>`.
 
 use super::{Storage, VolumeSnapshot};
 use crate::{
@@ -9,12 +9,12 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `create`, `grow` and `destroy`. `create` leaves a volume that exists as it is.
+/// The request for `create`, `grow` and `destroy`. `create` leaves an existing volume unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Create {
     pub name: String,
     pub storage: Storage,
-    /// What it is a clone of.
+    /// The volume or snapshot to clone.
     pub from: Option<Origin>,
 }
 
@@ -25,17 +25,18 @@ pub struct Origin {
     pub snapshot: Option<String>,
 }
 
-/// `snapshot`, `restore` and `forget`: a snapshot of the same name, and of the same moment, in each of these volumes.
+/// The request for `snapshot`, `restore` and `forget`. It names one snapshot in each of these volumes, all with the same name and
+/// time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshots {
     pub volumes: BTreeSet<String>,
     pub name: String,
-    /// How long a new one is kept.
+    /// How long a new snapshot is kept.
     pub expire: Option<Span>,
 }
 
 impl Snapshots {
-    /// Those that belong to a container's snapshot with these labels. They are deleted with it.
+    /// Returns the volume snapshots that belong to the container snapshot with these labels. They are deleted with it.
     pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Self> {
         let name = format!("{}.{}", labels.get(COMMIT_LABEL)?, labels.get(SNAPSHOT_LABEL)?);
 
@@ -43,28 +44,28 @@ impl Snapshots {
     }
 }
 
-/// The answer to `inspect`, which takes a volume's name.
+/// The response to `inspect`: the state of one volume on an agent's server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeInspection {
     pub storage: Storage,
-    /// Where the data is reached on the server.
+    /// The path of the volume's data on the server.
     pub path: String,
-    /// Room that is left for it.
+    /// The free space that is available to the volume.
     pub free: Option<Bytes>,
-    /// Oldest first.
+    /// The volume's snapshots, oldest first.
     pub snapshots: Vec<VolumeSnapshot>,
-    /// Snapshots that a move has brought so far.
+    /// The snapshots that a move has transferred to this server so far.
     pub arrived: Vec<VolumeSnapshot>,
     /// The epoch in which this server holds the data.
     pub held: Option<u64>,
-    /// It has a complete copy.
+    /// Whether the server has a complete copy.
     pub has_copy: bool,
-    /// Milliseconds until its promise not to take over ends. Negative: since it ended.
+    /// The milliseconds until the server's promise not to take over ends. A negative value is the time since it ended.
     pub promised: i64,
     pub problem: Option<String>,
 }
 
-/// `send` and `receive`: both sides of a session of `treesync`.
+/// The request for `send` and `receive`, which are the two sides of a `treesync` session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncRequest {
     pub volumes: Epochs,
@@ -72,17 +73,18 @@ pub struct SyncRequest {
     pub cargo: SyncPayload,
 }
 
-/// What a session carries.
+/// The data that a `treesync` session transfers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncPayload {
-    /// Each round is a new consistent state of the volume.
+    /// A replica of the volume. Each round transfers a new consistent state.
     Copy,
-    /// A snapshot, ahead of a move.
+    /// A snapshot, which is sent before a move.
     Snapshot(VolumeSnapshot),
-    /// The data, and the files of the containers that mount it. The last round waits for this pause.
+    /// The volume's data, and the files of the containers that mount it. The last round waits until the containers are stopped
+    /// for attempt number `pause`.
     Move { pause: u64, containers: Vec<InstanceFiles> },
 }
 
-/// Epochs by volume. A holder sends them to renew its leases, and the answer has those that were granted.
+/// Epochs by volume name. A holder sends them to renew its leases, and the response contains those that were granted.
 pub type Epochs = BTreeMap<String, u64>;

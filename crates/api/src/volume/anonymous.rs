@@ -1,7 +1,7 @@
 //! Anonymous volumes: the paths that an image declares with `VOLUME`, and those of `-v /path`.
 //!
-//! A lone container keeps them in its writable layer. An instance of a job is replaced, so it keeps each in a volume that is named
-//! after its job and slot. The manager and the agents both derive these names here.
+//! A standalone container keeps them in its writable layer. A job's instances get replaced, so each path is kept in a volume that
+//! is named after the job and slot. The manager and the agents both derive these names here.
 
 use crate::spec::{ContainerTemplate, Mount};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const KERNEL_DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
 /// Directories for temporary files. Many stateless images declare them, and their programs expect them to be empty at a start.
 const TEMPORARY_DIRECTORIES: [&str; 5] = ["/tmp", "/var/tmp", "/run", "/run/lock", "/var/run"];
-/// Most characters of the path in a volume's name, which has at most 200.
+/// The maximum number of path characters in a volume's name. The whole name is limited to 200.
 const PATH_IN_NAME_MAX: usize = 80;
 /// Hexadecimal digits of the hash that ends a volume's name.
 const HASH_DIGITS: usize = 16;
@@ -61,12 +61,12 @@ pub fn paths<'a>(container: &'a ContainerTemplate, declared: &'a [String]) -> Ve
 pub struct Slot<'a> {
     /// The job's name.
     pub job: &'a str,
-    /// From 1.
+    /// The slot number, starting at 1.
     pub number: u32,
 }
 
 impl<'a> Slot<'a> {
-    /// The slot of the instance with this name, such as `db/2`. None for a lone container.
+    /// Returns the slot of the instance with this name, such as `db/2`, or `None` for a standalone container.
     pub fn from_instance_name(instance: &'a str) -> Option<Self> {
         let (job, number) = instance.split_once('/')?;
         Some(Self { job, number: number.parse().ok()? })
@@ -95,7 +95,7 @@ impl<'a> Slot<'a> {
     }
 }
 
-/// FNV-1a with 64 bits. It separates paths that read the same in a name.
+/// Computes the 64-bit FNV-1a hash. It distinguishes paths whose readable part of the volume name is the same.
 fn fnv1a(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

@@ -1,7 +1,7 @@
-//! Volumes as the cluster records them.
+//! The cluster's records of volumes.
 //!
-//! A volume that a first `-v name:/path` has made has no record, and several servers may each have one of that name. A volume with a
-//! record exists once in the cluster. `volume add`, `volume set` and `volume move` write the record.
+//! A volume that is created implicitly by `-v name:/path` has no record, and several servers may each have one of that name. A
+//! volume with a record exists once in the cluster. `volume add`, `volume set` and `volume move` write the record.
 
 pub mod agent_request;
 pub mod anonymous;
@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What stores a volume.
+/// The storage driver of a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeDriver")]
 #[serde(rename_all = "snake_case")]
@@ -23,7 +23,7 @@ pub enum Driver {
     /// A directory on any file system.
     #[default]
     Dir,
-    /// A btrfs subvolume. With a size it is in a pool file of its own.
+    /// A btrfs subvolume. If the volume has a size, it is stored in its own preallocated pool file.
     Btrfs,
     /// An NFS share.
     Nfs,
@@ -34,10 +34,9 @@ pub enum Driver {
 }
 
 impl Driver {
-    /// All of them.
     pub const ALL: [Self; 5] = [Self::Dir, Self::Btrfs, Self::Nfs, Self::Gluster, Self::Moosefs];
 
-    /// As people type it.
+    /// Returns the driver's name, as users type it.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Dir => "dir",
@@ -48,7 +47,7 @@ impl Driver {
         }
     }
 
-    /// What it can do.
+    /// Returns the features that the driver supports.
     pub const fn capabilities(self) -> Capabilities {
         match self {
             Self::Dir => Capabilities { shared: false, snapshots: SnapshotCost::Copy, quota: false, idmap: true },
@@ -75,29 +74,29 @@ impl std::str::FromStr for Driver {
     }
 }
 
-/// What a driver can do. Decisions use this, and never the driver's name.
+/// The features that a volume driver supports. Decisions depend on these, and never on the driver's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeCapabilities")]
 pub struct Capabilities {
-    /// Several servers reach the same data. Such a volume has no holder, is not moved and has no copies.
+    /// Whether several servers access the same data. Such a volume has no holder, is not moved and has no copies.
     pub shared: bool,
-    /// What a snapshot costs.
+    /// The cost of a snapshot.
     pub snapshots: SnapshotCost,
-    /// It enforces a size.
+    /// Whether the driver enforces a size limit.
     pub quota: bool,
-    /// Containers with a user namespace can mount it.
+    /// Whether containers with a user namespace can mount the volume.
     pub idmap: bool,
 }
 
-/// What a snapshot costs.
+/// The cost of taking a snapshot with a volume driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotCost {
-    /// The driver takes none.
+    /// The driver does not support snapshots.
     Unsupported,
     /// Every file is copied, by reflink where the file system can.
     Copy,
-    /// Nothing is copied.
+    /// A snapshot is instant, because no data is copied.
     Instant,
 }
 
@@ -106,17 +105,17 @@ pub enum SnapshotCost {
 #[schemars(rename = "VolumeStorage")]
 #[serde(default)]
 pub struct Storage {
-    /// Its driver.
+    /// The storage driver.
     pub driver: Driver,
     /// The share or pool that a shared volume is in.
     pub source: Option<Name>,
-    /// Its limit, including its snapshots.
+    /// The volume's size limit, including its snapshots.
     pub size: Option<Bytes>,
-    /// The user that owns its top directory at first. Default: as in the image that first mounts it.
+    /// The initial owner of the volume's root directory. Default: as in the image that first mounts it.
     pub uid: Option<u32>,
-    /// The group of that directory.
+    /// The initial group of the volume's root directory.
     pub gid: Option<u32>,
-    /// The permissions of that directory.
+    /// The initial permissions of the volume's root directory.
     pub mode: Option<u32>,
 }
 
@@ -132,43 +131,43 @@ impl Storage {
 #[schemars(rename = "VolumeRecord")]
 #[serde(default)]
 pub struct Volume {
-    /// Unique in the cluster.
+    /// The name, which is unique in the cluster.
     pub name: String,
-    /// When the record was made.
+    /// The creation time of the record.
     pub created: Timestamp,
-    /// How it is stored.
+    /// The driver and storage settings.
     pub storage: Storage,
-    /// Free labels.
+    /// User-defined labels.
     pub labels: BTreeMap<String, String>,
     /// The server that has the data. Absent for a shared volume, and for one that waits for its first container.
     pub holder: Option<Name>,
-    /// Grows with every change of the holder.
+    /// A counter that increases with every change of the holder.
     pub epoch: u64,
-    /// The last change of the holder was a fail-over.
+    /// Whether the last change of the holder was a fail-over.
     pub failed_over: bool,
-    /// When snapshots are taken.
+    /// The schedule for automatic snapshots.
     pub schedule: Option<Schedule>,
-    /// How it is copied to other servers.
+    /// The settings for replication to other servers.
     pub replication: Option<Replication>,
     /// The other servers that keep a copy, each with the time of its data once it has any.
     pub copies: BTreeMap<Name, Option<Timestamp>>,
-    /// Servers that had some of its data, and may still have snapshots.
+    /// The servers that used to have some of the volume's data, and may still have snapshots.
     pub former: BTreeMap<Name, Departure>,
     /// The move that is under way.
     pub moving: Option<Move>,
     /// Why the last move failed.
     pub move_error: Option<Error>,
-    /// Its deletion has begun.
+    /// Whether the volume is being deleted.
     pub deleting: bool,
 }
 
 impl Volume {
-    /// What its driver can do.
+    /// Returns the features that the volume's driver supports.
     pub const fn capabilities(&self) -> Capabilities {
         self.storage.driver.capabilities()
     }
 
-    /// Every server that may have files of it.
+    /// Returns every server that may have files of the volume.
     pub fn servers(&self) -> BTreeSet<&Name> {
         let target = self.moving.iter().map(|moving| &moving.to);
         self.holder.iter().chain(self.copies.keys()).chain(self.former.keys()).chain(target).collect()
@@ -181,15 +180,15 @@ impl Volume {
 pub struct Schedule {
     /// Time between two snapshots.
     pub every: Span,
-    /// Each is deleted after this time, except the newest.
+    /// The age at which a snapshot is deleted. The newest is always kept.
     pub expire: Span,
 }
 
 impl Schedule {
-    /// So many snapshots are kept by default.
+    /// The number of snapshots that the default expiry keeps.
     const DEFAULT_SNAPSHOT_COUNT: u64 = 7;
 
-    /// With the default expiry, unless one is given.
+    /// Creates a schedule. `expire` defaults to seven intervals.
     pub fn new(every: Span, expire: Option<Span>) -> Self {
         Self { every, expire: expire.unwrap_or(Span(every.0.saturating_mul(Self::DEFAULT_SNAPSHOT_COUNT))) }
     }
@@ -199,11 +198,11 @@ impl Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeReplication")]
 pub struct Replication {
-    /// Servers that have the data, including the holder.
+    /// The number of servers that have the data, including the holder.
     pub copies: u8,
-    /// An automatic fail-over loses the writes of at most this time.
+    /// The recovery point objective: the longest period of writes that an automatic fail-over may lose.
     pub rpo: Span,
-    /// A holder that is cut off stops its containers within this time.
+    /// The length of the holder's write lease. A holder that is cut off from the cluster stops its containers within this time.
     pub lease: Span,
 }
 
@@ -213,7 +212,7 @@ pub struct Replication {
 pub enum Departure {
     /// The volume was moved away. The server keeps the data for a day.
     Moved,
-    /// The volume failed over. The server keeps the data until somebody deletes it.
+    /// The volume failed over. The server keeps the data until a user deletes it.
     Lost,
     /// The server had a copy that is not needed any more.
     Dropped,
@@ -223,71 +222,71 @@ pub enum Departure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeMove")]
 pub struct Move {
-    /// Volumes that move together have the same.
+    /// The move's id. Volumes that move together share it.
     pub id: u64,
-    /// The target.
+    /// The target server.
     pub to: Name,
-    /// Most bytes per second, except in the last round.
+    /// The bandwidth limit in bytes per second. The last copy round is not limited.
     pub bandwidth: Option<Bytes>,
-    /// Present while the containers are stopped for the last round. Each attempt has another number.
+    /// Present while the containers are stopped for the last copy round. Each attempt has a different number.
     pub pause: Option<u64>,
 }
 
-/// What a server is told about a volume that it has a part in, or that one of its pods mounts.
+/// A volume in a server's assignment. The server has a role for the volume, or one of its pods mounts it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AssignedVolume {
-    /// How it is stored.
+    /// The driver and storage settings.
     pub storage: Storage,
-    /// This server's part.
+    /// This server's role for the volume.
     pub role: Role,
-    /// Grows with every change of the holder.
+    /// A counter that increases with every change of the holder.
     pub epoch: u64,
-    /// The former holder has not confirmed that it stopped.
+    /// Whether the volume failed over without the previous holder confirming that it stopped.
     pub failed_over: bool,
     /// The volume was moved away from this server, so its data here is not the only copy of anything.
     pub moved_away: bool,
     /// A move is under way, so no snapshot is taken or expires.
     pub moving: bool,
-    /// Pods that mount it are stopped for this attempt of a move.
+    /// If set, the pods that mount the volume are stopped for the move attempt with this number.
     pub pause: Option<u64>,
-    /// Pods that mount it run only under a lease of this length.
+    /// If set, the pods that mount the volume run only while the server holds a lease of this length.
     pub lease: Option<Span>,
-    /// The servers that could take over.
+    /// The servers that have a copy and could become the holder.
     pub copies: BTreeSet<Name>,
     /// When the holder takes snapshots.
     pub schedule: Option<Schedule>,
 }
 
-/// A server's part in a volume.
+/// A server's role for a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeRole")]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// The volume is being created or deleted. The server changes nothing by itself.
+    /// The volume is being created or deleted. The server changes nothing on its own.
     #[default]
     Pending,
-    /// It has the data.
+    /// The server has the live data.
     Holder,
-    /// It reaches the data through a shared driver.
+    /// The server accesses the data through a shared driver.
     Shared,
-    /// It keeps a copy.
+    /// The server keeps a copy.
     Copy,
-    /// It is the target of a move.
+    /// The server is the target of a move.
     Target,
-    /// It keeps nothing but snapshots.
+    /// The server keeps only snapshots.
     Former,
 }
 
-/// A snapshot of a volume. The server that has it keeps this beside the files.
+/// The metadata of a volume snapshot. The server stores it next to the snapshot's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeSnapshot {
-    /// Unique for the volume on its server.
+    /// The name, which is unique for the volume on its server.
     pub name: String,
-    /// When it was taken.
+    /// The time at which the snapshot was taken.
     pub taken: Timestamp,
-    /// When it is deleted. Absent: never.
+    /// The time at which the snapshot is deleted. If absent, it never expires.
     pub expires: Option<Timestamp>,
-    /// A schedule took it.
+    /// Whether a schedule took the snapshot.
     pub scheduled: bool,
 }

@@ -1,4 +1,4 @@
-//! What people ask for about volumes, and what they are shown.
+//! The public API's requests and responses for volumes.
 
 use super::{Capabilities, Schedule, Storage, VolumeSnapshot};
 use crate::{Bytes, Name, Span, Timestamp, cluster::transfer::TransferProgress, view::VolumeView};
@@ -6,39 +6,39 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Create a volume.
+/// A request to create a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewVolume {
-    /// Its name.
+    /// The volume's name.
     pub name: String,
-    /// Its server. Default: that of its first container.
+    /// The server for the volume. Default: the server of the first container that mounts it.
     #[serde(default)]
     pub server: Option<Name>,
-    /// How it is stored.
+    /// The driver and storage settings.
     #[serde(default)]
     pub storage: Storage,
-    /// Free labels.
+    /// User-defined labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Copies and snapshots.
+    /// The replication and snapshot settings.
     #[serde(default)]
     pub settings: VolumeSettings,
 }
 
-/// Change a volume. What is absent stays as it is.
+/// A request to change a volume's settings. Absent fields stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct VolumeSettings {
-    /// A larger size.
+    /// The new size, which must be larger than the current one.
     pub size: Option<Bytes>,
-    /// Servers that have the data, including the holder: 1 to 3.
+    /// The number of servers that have the data, including the holder: 1 to 3.
     pub copies: Option<u8>,
     /// The servers for the copies.
     pub copy_on: Vec<Name>,
-    /// An automatic fail-over loses the writes of at most this time.
+    /// The recovery point objective: the longest period of writes that an automatic fail-over may lose.
     pub rpo: Option<Span>,
-    /// A holder that is cut off stops its containers within this time.
+    /// The length of the holder's write lease. A holder that is cut off from the cluster stops its containers within this time.
     pub lease: Option<Span>,
     /// Time between two snapshots. 0 ends the schedule.
     pub snapshot_every: Option<Span>,
@@ -46,23 +46,23 @@ pub struct VolumeSettings {
     pub snapshot_expire: Option<Span>,
 }
 
-/// Take a snapshot of a volume.
+/// A request to take a snapshot of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewVolumeSnapshot {
-    /// Default: the first free one of `snap0`, `snap1` and so on.
+    /// The snapshot's name. Default: the first unused one of `snap0`, `snap1` and so on.
     pub name: Option<String>,
-    /// How long it is kept. Default: until it is deleted.
+    /// How long the snapshot is kept. Default: until it is deleted.
     pub expire: Option<Span>,
 }
 
-/// Make a new volume from a volume or from one of its snapshots.
+/// A request to create a volume from another volume or from one of its snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CloneVolume {
-    /// The new volume.
+    /// The name of the new volume.
     pub name: String,
-    /// Default: the present data.
+    /// The snapshot to clone. Default: the volume's current data.
     #[serde(default)]
     pub snapshot: Option<String>,
 }
@@ -71,56 +71,57 @@ pub struct CloneVolume {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveVolume {
-    /// The target.
+    /// The target server.
     pub to: Name,
-    /// Most bytes per second, except in the last round.
+    /// The bandwidth limit in bytes per second. The last copy round is not limited.
     #[serde(default)]
     pub bandwidth: Option<Bytes>,
-    /// Accept that bind mounts show the target's own files.
+    /// Accepts that bind mounts are not copied, and show the target server's own files.
     #[serde(default)]
     pub skip_binds: bool,
-    /// Copy nothing, and take the target's volume of that name for the data. Only if the holder has none.
+    /// Copies nothing, and uses the target's existing volume of the same name as the data. This is allowed only if the holder has
+    /// no data.
     #[serde(default)]
     pub adopt: bool,
 }
 
-/// Fail over to a copy that is older than the declared loss.
+/// A request to fail over to a copy that is older than the volume's RPO.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FailOver {
-    /// The writes of this time may be lost.
+    /// The longest period of writes that the user accepts to lose.
     pub accept_loss: Span,
 }
 
-/// A volume, with what its servers say about it now.
+/// A volume with the live state that its servers report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeDetails {
-    /// As in the list.
+    /// The fields that lists also show.
     #[serde(flatten)]
     pub view: VolumeView,
-    /// What its driver can do.
+    /// The features that the volume's driver supports.
     pub capabilities: Capabilities,
-    /// Where the data is on its server.
+    /// The path of the data on the volume's server.
     pub path: Option<String>,
-    /// Room that is left for it.
+    /// The free space that is available to the volume.
     pub free: Option<Bytes>,
-    /// The holder answers and has the data in place.
+    /// Whether the holder responds and has the data.
     pub ready: bool,
-    /// Snapshots on the servers that answer, oldest first.
+    /// The snapshots on all reachable servers, oldest first.
     pub snapshots: Vec<SnapshotOnServer>,
-    /// How far its move is.
+    /// The progress of the current move.
     pub progress: Option<TransferProgress>,
-    /// What is wrong, a sentence each.
+    /// One message for each problem with the volume.
     pub problems: Vec<String>,
 }
 
-/// A snapshot of a volume, and where it is.
+/// A volume snapshot and the server that stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotOnServer {
     /// The snapshot.
     #[serde(flatten)]
     pub snapshot: VolumeSnapshot,
-    /// Its server.
+    /// The server that stores the snapshot.
     pub server: Name,
 }
 
@@ -128,13 +129,13 @@ pub struct SnapshotOnServer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ContainerSchedule {
-    /// Absent: none are taken.
+    /// The schedule. If absent, no snapshots are taken.
     pub schedule: Option<Schedule>,
-    /// They include its volumes.
+    /// Whether the snapshots include the container's volumes.
     pub volumes: bool,
 }
 
-/// A name for a snapshot that Roost takes by itself: `auto-20260102-030405`.
+/// Returns a timestamped name for an automatic snapshot, such as `auto-20260102-030405`.
 pub fn timestamped_name(prefix: &str, at: Timestamp) -> String {
     let digits: String = at.to_string().chars().filter(char::is_ascii_digit).take(14).collect();
     let (day, time) = digits.split_at(digits.len().min(8));

@@ -1,4 +1,4 @@
-//! The health of a share or pool, as people see it.
+//! The health of a share or pool, as the API reports it.
 
 use crate::{Bytes, Name};
 use schemars::JsonSchema;
@@ -7,48 +7,47 @@ use serde::{Deserialize, Serialize};
 /// The health of a share or pool, computed from the servers' reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StorageHealth {
-    /// In one word.
+    /// The overall state.
     pub state: StorageState,
-    /// Every server that is up has carried out the latest change.
+    /// Whether every live server has applied the latest change.
     pub settled: bool,
-    /// Its directories. A share has one.
+    /// The health of each directory. A share has one.
     pub parts: Vec<PartHealth>,
-    /// The servers whose mount of it answers.
+    /// The servers on which the mount is responding.
     pub mounted: Vec<Name>,
-    /// Its volumes.
+    /// The volumes in the share or pool.
     pub volumes: Vec<String>,
-    /// Its size, if a mount answers.
+    /// The size and usage, if a mount is responding.
     pub space: Option<Space>,
     /// Files (GlusterFS) or chunks (MooseFS) that lack a copy.
     pub pending: u64,
     /// Files in split brain (GlusterFS), or chunks without any copy (MooseFS).
     pub damaged: u64,
-    /// What is wrong, a sentence each.
+    /// The current problems, one message each.
     pub problems: Vec<String>,
-    /// A command that helps.
+    /// A suggested command to fix the problems.
     pub fix: Option<String>,
 }
 
-/// The health of a share or pool in one word.
+/// The overall state of a share or pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StorageState {
     /// Nothing is wrong.
     #[default]
     Healthy,
-    /// All parts are up, and missing copies are being made.
+    /// All parts are up, and missing copies are being rebuilt.
     Healing,
-    /// It can be used, but a part or a mount is down, or data is damaged.
+    /// The storage is usable, but a part or a mount is down, or data is damaged.
     Degraded,
-    /// It cannot be used.
+    /// The storage is unusable.
     Down,
 }
 
 impl StorageState {
-    /// All of them.
     pub const ALL: [Self; 4] = [Self::Healthy, Self::Healing, Self::Degraded, Self::Down];
 
-    /// As lists and metrics have it.
+    /// Returns the name used in lists and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -59,18 +58,18 @@ impl StorageState {
     }
 }
 
-/// One directory of a share or pool.
+/// The health of one directory of a share or pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartHealth {
-    /// Its server.
+    /// The server that has the directory.
     pub server: Name,
-    /// Its directory.
+    /// The directory's path.
     pub path: String,
-    /// Its port.
+    /// The port on which the directory is served.
     pub port: u16,
-    /// What runs on it.
+    /// The daemons that serve the directory.
     pub role: String,
-    /// Why it is down.
+    /// The reason why the part is down, if it is.
     pub fault: Option<String>,
 }
 
@@ -78,8 +77,8 @@ pub struct PartHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "StorageSpace")]
 pub struct Space {
-    /// In all. MooseFS counts every copy.
+    /// The total size. MooseFS counts every copy.
     pub size: Bytes,
-    /// In use. It is coarse, so that writing does not change every report.
+    /// The percentage in use. The value is coarse, so that writes do not change every report.
     pub used_percent: u8,
 }

@@ -1,4 +1,4 @@
-//! What the manager and the agents tell each other about *sources*: the shares and pools that shared volumes are in.
+//! Messages between the manager and the agents about storage *sources*: the shares and pools that hold shared volumes.
 
 use crate::{
     Name, Timestamp,
@@ -14,7 +14,7 @@ use std::{
 
 /// The directory below the run directory where sources are mounted, each under its name.
 pub const MOUNTS_DIR: &str = "mounts";
-/// On an agent: takes a [`Check`].
+/// The path of the agent's endpoint that accepts a [`Check`].
 pub const CHECK_PATH: &str = "/v1/shared:check";
 
 /// A share or a pool.
@@ -22,13 +22,13 @@ pub const CHECK_PATH: &str = "/v1/shared:check";
 #[schemars(rename = "StorageSource")]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// A share.
+    /// An NFS share.
     Share(Share),
-    /// A pool.
+    /// A GlusterFS or MooseFS pool.
     Pool(Pool),
 }
 
-/// One directory of a source.
+/// A directory on one server that stores data of a share or pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceDirectory<'a> {
     pub server: &'a Name,
@@ -37,7 +37,7 @@ pub struct SourceDirectory<'a> {
 }
 
 impl Source {
-    /// The source that a noun is, if it is one.
+    /// Returns the resource as a storage source, if it is a share or a pool.
     pub fn from_spec(spec: &Spec) -> Option<Self> {
         match spec {
             Spec::Share(share) => Some(Self::Share(share.clone())),
@@ -46,7 +46,7 @@ impl Source {
         }
     }
 
-    /// The driver of its volumes.
+    /// Returns the driver of the volumes in this source.
     pub const fn driver(&self) -> Driver {
         match self {
             Self::Share(_) => Driver::Nfs,
@@ -54,7 +54,7 @@ impl Source {
         }
     }
 
-    /// Its directories.
+    /// Returns the directories that store the source's data.
     pub fn directories(&self) -> Vec<SourceDirectory<'_>> {
         match self {
             Self::Share(share) => vec![SourceDirectory { server: &share.server, path: &share.path, port: share.port() }],
@@ -66,7 +66,7 @@ impl Source {
         }
     }
 
-    /// Every port that it listens on, on any server.
+    /// Returns every port that the source listens on, on any server.
     pub fn ports(&self) -> Vec<u16> {
         match self {
             Self::Share(share) => vec![share.port()],
@@ -75,68 +75,70 @@ impl Source {
     }
 }
 
-/// Every server is told of every source, because each must keep its own containers away from it.
+/// A share or pool in an assignment. Every server receives every source, because each must block its own containers' access to
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AssignedSource {
-    /// Tells it from an earlier one of the same name.
+    /// The creation time, which distinguishes the source from an earlier one of the same name.
     pub created: Timestamp,
-    /// When this version was made.
+    /// The time of the last change, which identifies this version.
     pub changed: Timestamp,
-    /// What it is.
+    /// The share or pool.
     pub source: Source,
-    /// The servers that may connect to it.
+    /// The servers that may connect to the source.
     pub addresses: BTreeMap<Name, Ipv4Addr>,
-    /// Its volumes.
+    /// The names of the volumes in the source.
     pub volumes: BTreeSet<String>,
 }
 
-/// What one server says about a source.
+/// One server's report on a share or pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SourceReport {
-    /// The version that this is about.
+    /// The version of the source that this report describes.
     pub changed: Timestamp,
-    /// Its mount here.
+    /// The state of the source's mount on this server.
     pub mount: MountState,
-    /// Its directories here.
+    /// The state of the source's directories on this server.
     pub parts: Vec<PartReport>,
 }
 
-/// How a source is mounted on a server.
+/// The state of a share's or pool's mount on a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MountState {
-    /// It is not shared with the server, or the server lacks the client program.
+    /// The source is not shared with the server, or the server lacks the client program.
     #[default]
     Absent,
-    /// It is mounted and answers.
+    /// The source is mounted and responding.
     Ready(Space),
-    /// Why it cannot be used now.
+    /// The source is currently unusable, for this reason.
     Failed(String),
 }
 
-/// What a server says about one directory of a source.
+/// A server's report on one directory of a share or pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PartReport {
-    /// Which one.
+    /// The port that identifies the directory.
     pub port: u16,
-    /// Why it is down.
+    /// The reason why the part is down, if it is.
     pub fault: Option<String>,
-    /// Files or chunks that lack a copy.
+    /// The number of files or chunks that lack a copy.
     pub pending: u64,
-    /// Files in split brain, or chunks without any copy.
+    /// The number of files in split brain, or of chunks without any copy.
     pub damaged: u64,
     /// Present while a metalogger cannot reach its master: the version of its metadata, 0 if it has none.
     pub orphaned: Option<u64>,
 }
 
-/// What the manager asks a server before it stores a change.
+/// A check that the manager runs on a server before it stores a change to a share or pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Check {
-    /// Can it mount NFS?
+    /// Checks that the server can mount NFS.
     Client,
-    /// Can it serve this directory? With `claim` it also creates the directory, and allows a part to be formatted there once.
+    /// Checks that the server can export this directory. With `claim`, also creates the directory and allows a part to be
+    /// formatted there once.
     Directory { driver: Driver, source: Name, path: String, port: u16, claim: bool },
 }

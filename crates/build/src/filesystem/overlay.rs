@@ -1,4 +1,4 @@
-//! Layers as the files they are together: overlays, mounted where nobody else sees them, or in a build's own directory.
+//! Mounts image layers as an overlay file system, either in a private mount namespace or in a build's own directory.
 
 use crate::error::{Error, Result, cannot};
 use nix::{
@@ -11,15 +11,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What is written goes here.
+/// The writable directories of an overlay mount.
 pub struct Writable<'a> {
-    /// What is new and what has changed.
+    /// The overlay's `upperdir`, which receives new and changed files.
     pub upper: &'a Path,
-    /// What the overlay needs beside it, on the same file system.
+    /// The overlay's `workdir`, which must be on the same file system as `upper`.
     pub work: &'a Path,
 }
 
-/// Runs `work` on a thread with a mount namespace of its own: what it mounts goes when it ends, however that comes about.
+/// Runs `work` on a thread with a private mount namespace. Its mounts disappear when the thread ends, even after a failure.
 pub fn with_private_mounts<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     run_on_thread(|| {
         unshare(CloneFlags::CLONE_FS | CloneFlags::CLONE_NEWNS).map_err(Error::errno("make a mount namespace"))?;
@@ -29,7 +29,7 @@ pub fn with_private_mounts<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> 
     })
 }
 
-/// Runs `work` on a thread with a working directory of its own.
+/// Runs `work` on a thread that can change its working directory without affecting other threads.
 pub fn with_private_cwd<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     run_on_thread(|| {
         unshare(CloneFlags::CLONE_FS).map_err(Error::errno("leave the working directory"))?;
@@ -45,11 +45,13 @@ fn run_on_thread<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> 
     })
 }
 
-/// Mounts layers, lowest first, on `target`; read-only when nothing is writable. Changes the working directory of the thread,
-/// so that options stay short however many layers there are. `scratch` is an empty directory for the purpose.
+/// Mounts `layers` (lowest first) as an overlay on `target`. The mount is read-only if `writable` is `None`.
+///
+/// `scratch` must be an empty directory. It receives a short symbolic link to each layer, and the thread's working directory is
+/// changed, so that the mount options stay short with many layers.
 pub fn mount_overlay(layers: &[PathBuf], writable: Option<&Writable<'_>>, target: &Path, scratch: &Path) -> Result<()> {
     let failed = |path: &Path| Error::io(cannot("make", path));
-    // An overlay that cannot be written to needs two layers; empty ones below change nothing.
+    // A read-only overlay needs at least two layers. Adding two empty ones at the bottom does not change the content.
     let empty = [scratch.join("empty"), scratch.join("nothing")];
     for directory in &empty {
         fs::create_dir(directory).map_err(failed(directory))?;
@@ -63,7 +65,7 @@ pub fn mount_overlay(layers: &[PathBuf], writable: Option<&Writable<'_>>, target
     names.reverse();
     let lower = names.join(":");
     nix::unistd::chdir(scratch).map_err(Error::errno(cannot("enter", scratch)))?;
-    // What is written is to be complete by itself, for it becomes a layer.
+    // The upper directory becomes an image layer, so it must be self-contained: disable redirects and metadata-only copies.
     let options = match writable {
         Some(Writable { upper, work }) => {
             format!("lowerdir={lower},upperdir={},workdir={},redirect_dir=off,metacopy=off", upper.display(), work.display())

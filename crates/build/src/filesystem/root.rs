@@ -1,4 +1,4 @@
-//! The root file system of a stage: what steps look at and change in it. No path leads out of it (`base::root`).
+//! Inspects and changes a stage's root file system. Paths cannot escape the root (`base::root`).
 
 use crate::error::{Error, Result, cannot};
 pub use base::rooted_dir::relative;
@@ -14,48 +14,47 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Most links that are followed in one path (path_resolution(7)).
+/// The maximum number of symbolic links followed in one path (path_resolution(7)).
 const LINKS_MAX: u32 = 40;
 
-/// Who owns what is made.
+/// The owner and group of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ids {
-    /// User.
+    /// The user id.
     pub uid: u32,
-    /// Group.
+    /// The group id.
     pub gid: u32,
 }
 
-/// The kind of a file.
+/// Returns the file type bits of a status.
 pub fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT
 }
 
-/// Is it a directory?
 pub fn is_directory(stat: &FileStat) -> bool {
     kind(stat) == SFlag::S_IFDIR
 }
 
-/// A directory that is `/` to every path.
+/// An open directory in which all paths are resolved as if it were `/`.
 pub struct Root(base::rooted_dir::Root);
 
 impl Root {
-    /// Opens it.
+    /// Opens the directory at `path` as a root.
     pub fn open(path: &Path) -> Result<Self> {
         base::rooted_dir::Root::open(path).map(Self).map_err(Error::errno(cannot("open", path)))
     }
 
-    /// Opens something in it; links are followed, within it.
+    /// Opens a path inside the root. Symbolic links are resolved inside the root too.
     pub fn open_in(&self, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
         self.0.open_in(path, flags)
     }
 
-    /// A directory in it, to be listed.
+    /// Opens a directory inside the root for listing.
     pub fn directory(&self, path: &Path) -> nix::Result<OwnedFd> {
         self.open_in(path, OFlag::O_RDONLY | OFlag::O_DIRECTORY)
     }
 
-    /// What a path leads to; None when nothing is there.
+    /// Returns the status of the file that a path resolves to, or `None` if it does not exist.
     pub fn stat(&self, path: &Path) -> Result<Option<FileStat>> {
         match self.open_in(path, OFlag::O_PATH) {
             Ok(found) => fstat(&found).map(Some).map_err(Error::errno(cannot("look at", path))),
@@ -64,7 +63,7 @@ impl Root {
         }
     }
 
-    /// Where a path leads to once every link in it is followed; what is not there is taken as it is written.
+    /// Resolves all symbolic links in a path. Components that do not exist are kept as written.
     pub fn resolve(&self, path: &Path) -> Result<PathBuf> {
         let mut rest: Vec<OsString> = path.iter().rev().map(OsString::from).collect();
         let (mut so_far, mut links) = (PathBuf::new(), 0);
@@ -96,13 +95,14 @@ impl Root {
         Ok(so_far)
     }
 
-    /// What a link says; None for what is none. Links before the last part are the caller's to have resolved.
+    /// Returns the target of a symbolic link, or `None` if the path is not one. The caller must have resolved links in the parent
+    /// directories.
     fn read_link(&self, path: &Path) -> Option<PathBuf> {
         let parent = self.open_in(path.parent()?, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
         readlinkat(&parent, path.file_name()?).ok().map(PathBuf::from)
     }
 
-    /// The directory a path lies in, and its name there.
+    /// Opens a path's parent directory, and returns it with the file name.
     pub fn parent<'a>(&self, path: &'a Path) -> Result<(OwnedFd, &'a std::ffi::OsStr)> {
         let name = path.file_name().ok_or_else(|| Error::Invalid("the root itself cannot be replaced".to_owned()))?;
         let parent = path.parent().unwrap_or(Path::new(""));
@@ -110,7 +110,7 @@ impl Root {
         Ok((opened.map_err(Error::errno(cannot("open", parent)))?, name))
     }
 
-    /// Makes a directory and those above it, as far as they are missing. New ones get this owner.
+    /// Creates a directory and its missing parents, and opens it. New directories get `owner`.
     pub fn create_directories(&self, path: &Path, owner: Ids) -> Result<OwnedFd> {
         let mut so_far = PathBuf::new();
         for part in path.iter() {
@@ -133,7 +133,7 @@ impl Root {
     }
 }
 
-/// Permissions of directories nobody says anything about.
+/// The default permissions of a new directory.
 const DEFAULT_DIRECTORY_MODE: u32 = 0o755;
 
 fn create_directory(parent: BorrowedFd<'_>, name: &std::ffi::OsStr, owner: Ids) -> nix::Result<()> {
@@ -141,11 +141,11 @@ fn create_directory(parent: BorrowedFd<'_>, name: &std::ffi::OsStr, owner: Ids) 
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let made = nix::fcntl::openat(parent, name, flags, Mode::empty())?;
     fchown(&made, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))?;
-    // The process's mask may have taken some away.
+    // Set the mode explicitly, because the umask may have cleared some bits.
     fchmod(&made, Mode::from_bits_truncate(DEFAULT_DIRECTORY_MODE))
 }
 
-/// What a name in an open directory is; links are not followed.
+/// Returns the status of an entry in an open directory without following links, or `None` if it does not exist.
 pub fn stat_at(directory: BorrowedFd<'_>, name: &std::ffi::OsStr) -> nix::Result<Option<FileStat>> {
     match fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),

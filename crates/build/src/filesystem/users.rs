@@ -1,4 +1,4 @@
-//! Users and groups by the names that a root file system itself gives them.
+//! Resolves user and group names with the `/etc/passwd` and `/etc/group` of a stage's root file system.
 
 use crate::{
     error::{Error, Result},
@@ -7,16 +7,17 @@ use crate::{
 use nix::fcntl::OFlag;
 use std::{fs::File, io::Read as _, path::Path};
 
-/// Largest `etc/passwd` or `etc/group` that is read: an image is a stranger.
+/// The maximum number of bytes read from `etc/passwd` or `etc/group`. The files come from an untrusted image.
 const DATABASE_MAX: u64 = 1 << 20;
 
-/// `user`, `user:group`, by name or number; a group that is missing has the user's number, or by its name the user's group.
+/// Resolves `user` or `user:group`, given as names or numbers. Without a group, a numeric user gets the same number as its group,
+/// and a named user gets its primary group.
 pub fn resolve_owner(root: &Root, text: &str) -> Result<Ids> {
     let read = |path: &str| {
         let mut content = Vec::new();
         let opened = root.open_in(Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK);
         if let Some(file) = opened.ok().map(File::from).filter(|file| file.metadata().is_ok_and(|meta| meta.is_file())) {
-            // What cannot be read has no names in it.
+            // Treat an unreadable file as empty.
             let _ = file.take(DATABASE_MAX).read_to_end(&mut content);
         }
         String::from_utf8_lossy(&content).into_owned()

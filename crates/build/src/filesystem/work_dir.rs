@@ -1,4 +1,4 @@
-//! Directories of builds: each has one, and it goes with the build, whatever is mounted in it.
+//! Working directories of builds. Each build has one, which is unmounted and removed when the build ends.
 
 use crate::error::{Error, Result, cannot};
 use nix::mount::{MntFlags, umount2};
@@ -10,22 +10,22 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// Directories that are to go begin so.
+/// The name prefix of directories that are waiting to be deleted.
 const TRASH_PREFIX: &str = "gone-";
 
-/// Where builds under way lie.
+/// The directory that holds the working directories of all running builds.
 pub struct WorkRoot {
     directory: PathBuf,
     next: AtomicU64,
 }
 
 impl WorkRoot {
-    /// Puts what is left of former builds out of the way at once, and removes it when there is time.
+    /// Opens the work root below `state`. Leftovers of earlier builds are renamed immediately and deleted in the background.
     pub fn open(state: &Path) -> Result<Self> {
         create_private_dir(state)?;
         let directory = state.join("work");
         unmount(&directory)?;
-        // An empty one stays, for on a full disk there may be no room for another.
+        // Reuse the directory if it is empty, because creating a new one may fail on a full disk.
         if fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
             let gone = state.join(format!("{TRASH_PREFIX}{}", base::env::seed()));
             fs::rename(&directory, &gone).map_err(Error::io(cannot("put aside", &directory)))?;
@@ -44,13 +44,13 @@ impl WorkRoot {
         Ok(Self { directory, next: AtomicU64::new(0) })
     }
 
-    /// A directory for a build.
+    /// Creates the working directory for a new build.
     pub fn create_work_dir(&self) -> Result<WorkDir> {
         WorkDir::create(self.directory.join(self.next.fetch_add(1, Ordering::Relaxed).to_string()))
     }
 }
 
-/// A directory that goes when this is dropped, with what is mounted in it.
+/// A temporary directory. Dropping the value unmounts everything inside the directory and removes it.
 pub struct WorkDir {
     directory: PathBuf,
     next: AtomicU64,
@@ -62,17 +62,17 @@ impl WorkDir {
         Ok(Self { directory, next: AtomicU64::new(0) })
     }
 
-    /// Another of the kind in it.
+    /// Creates a nested working directory, which is removed on its own drop.
     pub fn create_nested(&self) -> Result<Self> {
         Self::create(self.unique_path())
     }
 
-    /// A path in it that is not in use.
+    /// Returns a new, unused path inside this directory.
     pub fn unique_path(&self) -> PathBuf {
         self.directory.join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
-    /// A new directory in it.
+    /// Creates a subdirectory with a unique name and returns its path.
     pub fn create_subdir(&self) -> Result<PathBuf> {
         let path = self.unique_path();
         create_private_dir(&path)?;
@@ -92,12 +92,12 @@ fn warn_on_error(cleared: Result<()>) {
     }
 }
 
-/// Makes a directory that only root may enter.
+/// Creates a directory, and its parents, that only root may enter.
 pub fn create_private_dir(path: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(cannot("make", path)))
 }
 
-/// Removes a directory and takes off what is mounted in it.
+/// Unmounts everything inside a directory, then removes the directory.
 pub fn unmount_and_remove(directory: &Path) -> Result<()> {
     unmount(directory)?;
     match fs::remove_dir_all(directory) {
@@ -111,7 +111,7 @@ fn unmount(directory: &Path) -> Result<()> {
     points.try_for_each(|point| umount2(&point, MntFlags::MNT_DETACH).map_err(Error::errno(cannot("unmount", &point))))
 }
 
-/// Mount points in our namespace at or below a directory, the last mounted first.
+/// Returns the mount points at or below `directory` in this thread's mount namespace, most recently mounted first.
 fn mounts_below(directory: &Path) -> Vec<PathBuf> {
     let text = fs::read_to_string("/proc/thread-self/mountinfo").unwrap_or_default();
     let points = text.lines().filter_map(|line| line.split(' ').nth(4)).map(PathBuf::from);

@@ -1,4 +1,4 @@
-//! What `ADD` fetches from elsewhere: by HTTP, on a thread that is where commands of builds are.
+//! Downloads the URLs of an `ADD` step. In a sandbox, the download thread enters the network namespace of `RUN` commands.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -16,30 +16,30 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// Permissions of what is fetched.
+/// The permissions of downloaded files.
 const DOWNLOAD_MODE: u32 = 0o600;
-/// Most bytes of one file.
+/// The maximum size of one download, in bytes.
 const MAX_DOWNLOAD_BYTES: u64 = 16 << 30;
-/// A server may take so long to be reached, and to send the next piece.
+/// The timeout for connecting, and for each read of the response.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A file that has been fetched.
+/// A downloaded file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Download {
-    /// Where it is, under its own name.
+    /// The local path of the file, which ends in the file name from the URL.
     pub path: PathBuf,
-    /// Whether it is unpacked, if it is an archive.
+    /// Whether to unpack the file if it is an archive.
     pub unpack: bool,
-    /// Of its content: `sha256:…`.
+    /// The digest of the file's content, as `sha256:…`.
     pub digest: String,
 }
 
-/// Whether what an `ADD` is known by changes with what is fetched: not where a checksum says what it must be.
+/// Whether the step's cache key depends on the downloaded content. That is the case if any URL has no checksum.
 pub fn affects_cache_key(added: &AddEffect) -> bool {
     added.urls.iter().any(|url| url.checksum.is_none())
 }
 
-/// Fetches everything, in order.
+/// Downloads all URLs of an `ADD` step, in order. Git repositories are rejected.
 pub fn download_all(session: &BuildSession<'_>, added: &AddEffect, work: &WorkDir) -> Result<Vec<Download>> {
     if let Some(repository) = added.repositories.first() {
         let url = &repository.url;
@@ -54,7 +54,7 @@ fn download_one(session: &BuildSession<'_>, url: &Url, work: &WorkDir) -> Result
         setns(file, CloneFlags::CLONE_NEWNET).map_err(Error::errno("enter the machine's network"))?;
     }
     let path = work.create_subdir()?.join(&url.name);
-    // The client takes the process's provider of cryptography; that there is one already is as good.
+    // The HTTP client uses the process-wide crypto provider. An error only means that one is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(Error::io("begin to fetch"))?;
@@ -93,7 +93,7 @@ async fn download(session: &BuildSession<'_>, url: &Url, path: &std::path::Path)
     Ok(format!("sha256:{}", hex::encode(hash.finalize())))
 }
 
-/// An error with its causes: the first says only that something failed.
+/// Joins an error with its causes, because the outermost error only states that the request failed.
 fn causes(error: &reqwest::Error) -> String {
     let mut causes = Vec::new();
     let mut next: Option<&dyn std::error::Error> = Some(error);

@@ -1,4 +1,4 @@
-//! What a step depends on besides what it says: the files it reads, as digests for its key.
+//! Computes digests of the files that a step reads, for the step's cache key.
 
 use crate::{
     cache::key,
@@ -12,16 +12,17 @@ use recipe::{
     effect::{Mount, Origin, Source},
 };
 
-/// Files that a step reads.
+/// The set of files that a step reads.
 struct InputFiles<'a> {
     sources: &'a [Source],
     excludes: &'a Ignore,
-    /// What tells them from all others that are read of the same stage.
+    /// Distinguishes this selection from others of the same stage, in the key under which its digest is cached.
     cache_text: String,
 }
 
 impl InputFiles<'_> {
-    /// Digest of them, in a root that is `called` so.
+    /// Hashes the selected files in `root`. `description` names the root in errors, and `owners` is whether file owners are
+    /// hashed.
     fn digest(&self, root: &Root, description: &str, owners: bool) -> Result<String> {
         let mut hash = TreeHasher::new(self.excludes, owners);
         for one in select(root, self.sources, description)? {
@@ -32,7 +33,7 @@ impl InputFiles<'_> {
 }
 
 impl BuildSession<'_> {
-    /// Digests of what a step reads; `text` is all that it says.
+    /// Returns the digests of the files that a step reads. `text` is the step's cache text.
     pub fn inputs(&self, effect: &Effect, text: &str, fetched: &[Download], work: &WorkDir) -> Result<Vec<String>> {
         match effect {
             Effect::Copy(copied) => {
@@ -75,7 +76,8 @@ impl BuildSession<'_> {
         }
     }
 
-    /// Of a stage only what is read counts: one that was made anew may hold the same. Looked at once for each stage as it is.
+    /// Hashes only the files that the step reads from a stage, because a rebuilt stage may contain the same ones. The digest is
+    /// cached for each image of the stage.
     fn stage_input_digest(&self, id: StageId, read: &InputFiles<'_>, work: &WorkDir) -> Result<String> {
         let built = self.built_stage(id)?;
         let Some(image) = &built.chain.image else { return Ok(String::new()) };

@@ -1,4 +1,4 @@
-//! Which files a source of `COPY` or `ADD` means.
+//! Expands the source paths and patterns of `COPY` and `ADD` to files.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -13,28 +13,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Most files one pattern may mean.
+/// The maximum number of files that the sources of one step may match.
 const MATCHES_MAX: usize = 100_000;
 
-/// Something to be copied.
+/// A file or directory that was selected for copying.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selected {
-    /// Where it is, from the origin's root.
+    /// The path relative to the source's root.
     pub path: PathBuf,
-    /// With `--parents`: where it goes to below the destination, directories of it like these.
+    /// The parent directories to recreate below the destination, with `--parents`.
     pub parents: Option<ParentsPath>,
 }
 
-/// Directories that are kept.
+/// The part of a source path that `--parents` recreates below the destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParentsPath {
-    /// Below which.
+    /// The source directory from which the recreated path starts.
     pub base: PathBuf,
-    /// The path below it.
+    /// The file's path relative to `base`.
     pub path: PathBuf,
 }
 
-/// Everything these sources mean, in order. `whence` is for messages: `the build context`.
+/// Returns all files that the sources match, in order. `description` names the root in errors, such as `the build context`.
 pub fn select(root: &Root, sources: &[Source], description: &str) -> Result<Vec<Selected>> {
     let mut all = Vec::new();
     for source in sources {
@@ -56,7 +56,7 @@ pub fn select(root: &Root, sources: &[Source], description: &str) -> Result<Vec<
     Ok(all)
 }
 
-/// A text without the backslashes that keep it from being a pattern.
+/// Removes the backslashes that escape pattern characters.
 fn unescape(text: &str) -> String {
     let mut plain = String::new();
     let mut letters = text.chars();
@@ -75,7 +75,7 @@ fn selected(source: &Source, path: PathBuf) -> Selected {
     Selected { path, parents }
 }
 
-/// What a pattern means in a directory, and so many levels deep.
+/// Returns the entries below `directory` that match the source's pattern, searching up to `depth` levels.
 fn find_matches(root: &Root, directory: &Path, source: &Source, depth: usize) -> Result<Vec<Selected>> {
     let mut all = Vec::new();
     let opened = root.directory(directory).map_err(Error::errno(cannot("open", directory)))?;

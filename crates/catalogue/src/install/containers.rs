@@ -1,4 +1,4 @@
-//! The parts of an app as containers, and as what is remembered of them.
+//! Converts the parts of an app into container specs and into the app's stored record.
 
 use super::{ConfiguredPart, Exposure, Installation};
 use api::{
@@ -11,12 +11,13 @@ use api::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// A database makes its tables at its first start, on a slow disk: until this is over a failed check is none.
+/// The start period in which failed health checks do not count. It is long because a database creates its tables at its first
+/// start, possibly on a slow disk.
 const HEALTH_START_PERIOD: Span = Span::seconds(300);
 
 impl Installation<'_> {
-    /// The containers of these parts, save those that stand already, each after those that it needs. An app keeps away from the server of its
-    /// database when there are several.
+    /// Returns the container specs for `parts`, except those in `existing`, with dependencies first. With `multiple_servers`, an
+    /// app avoids the server of its database.
     pub fn containers(
         &self,
         parts: &[ConfiguredPart],
@@ -36,7 +37,7 @@ impl Installation<'_> {
         let after = needed.map(|name| StartDependency { name: name.clone(), is: Condition::Healthy }).collect();
         Ok(ContainerSpec {
             template: Arc::new(PodTemplate { publish, after, ..PodTemplate::new(template(configured)?) }),
-            // Where its data is, it must be.
+            // A container that is pinned to a server, such as the one with its data, cannot avoid its database's server.
             avoid: configured.part.database.iter().filter(|_| multiple_servers && server.is_none()).cloned().collect(),
             name,
             server,
@@ -51,7 +52,7 @@ impl Installation<'_> {
         })
     }
 
-    /// The server that has a part's volumes, else the one asked for.
+    /// Returns the server that holds a part's volumes, or else the requested server. Fails if the two differ.
     fn pinned_server(&self, name: &Name, requested: Option<&Name>) -> Result<Option<Name>> {
         let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == *name));
         let home = known.filter(|known| !known.volumes.is_empty()).and_then(|known| known.server.clone());
@@ -63,7 +64,7 @@ impl Installation<'_> {
         }
     }
 
-    /// What is to be remembered, while these containers are made.
+    /// Returns the record to store for the app while the containers in `created` are being created.
     pub fn record(&self, parts: &[ConfiguredPart], created: &[ContainerSpec]) -> AppRecord {
         AppRecord {
             name: self.name.clone(),
@@ -82,7 +83,7 @@ impl Installation<'_> {
     }
 }
 
-/// What runs in the container of a part.
+/// Returns the container template for one part of an app.
 fn template(configured: &ConfiguredPart) -> Result<ContainerTemplate> {
     let instance = &configured.instance;
     let volumes = configured.record.volumes.iter();

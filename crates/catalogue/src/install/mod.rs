@@ -1,5 +1,5 @@
-//! An app put together as somebody asks for it: itself, its database, what it needs beside it, what each of them is told, and the
-//! containers that all this comes to. Pure.
+//! Turns a request for an app into container specs for the app, its database and its dependencies, with the settings of each.
+//! Does no I/O.
 
 mod containers;
 mod parts;
@@ -22,39 +22,37 @@ use api::{
 };
 use std::net::Ipv4Addr;
 
-/// Port of HTTP when an address says none.
+/// The HTTP port for an address without an explicit port.
 const DEFAULT_HTTP_PORT: u16 = 80;
 
-/// An app that is asked for, beside what is known of it.
+/// A request to install an app, with the context that is needed to plan its containers.
 #[derive(Clone, Copy)]
 pub struct Installation<'a> {
-    /// Where apps are looked up.
     pub catalogue: &'a Catalogue,
-    /// What it is to be called.
+    /// The name that the app is installed under.
     pub name: &'a Name,
-    /// What is asked for.
     pub request: &'a GetRequest,
-    /// What is remembered of it.
+    /// The stored record of an earlier installation under this name, if any.
     pub record: Option<&'a AppRecord>,
-    /// Names of containers end in this.
+    /// The cluster's DNS domain, which is the suffix of container host names.
     pub domain: &'a str,
 }
 
-/// How an app is reached from outside.
+/// How an app is exposed outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exposure {
-    /// Ports of its server that lead to it.
+    /// The server ports that are published for the app.
     pub publish: Vec<PublishedPort>,
-    /// Host names that lead to its server.
+    /// The host names that resolve to the app's server.
     pub hosts: Vec<String>,
-    /// A web server has these host names as sites.
+    /// Whether a managed web server serves the host names as sites.
     pub site: bool,
-    /// It serves them by HTTPS.
+    /// Whether the web server serves the sites over HTTPS.
     pub https: bool,
 }
 
 impl<'a> Installation<'a> {
-    /// The app. What is there under this name must be the same.
+    /// Returns the requested app. Fails if a different app is already installed under this name.
     pub fn app(&self) -> Result<&'a App> {
         let app = self.catalogue.find(&self.request.app)?;
         match self.record.filter(|record| record.app != app.id) {
@@ -64,12 +62,13 @@ impl<'a> Installation<'a> {
         }
     }
 
-    /// The address people reach it at: the one asked for, else the one of before.
+    /// Returns the app's public address: the requested one, or else the one from the earlier installation.
     pub fn url(&self) -> Option<&'a str> {
         self.request.url.as_deref().or_else(|| self.record?.url.as_deref())
     }
 
-    /// The kind of database asked for, which must be the one that has its data.
+    /// Returns the requested or previously used database engine. Fails if the request differs from the engine that holds the
+    /// app's data.
     fn engine(&self) -> Result<Option<Engine>> {
         let asked = self.request.database.as_deref().map(parse_engine).transpose()?;
         let before = self.record.and_then(|record| parts::recorded_engine(self.catalogue, record));
@@ -81,11 +80,11 @@ impl<'a> Installation<'a> {
         }
     }
 
-    /// What a part was made from before, else what is asked for. None: whatever can be had.
+    /// Returns whether a part's image is pulled or built from packages: as before, or else as requested. `None` allows either.
     pub fn origin(&self, part: &Part) -> Result<Option<Origin>> {
         let known = self.record.and_then(|record| record.parts.iter().find(|known| known.container == part.container));
         let before = known.map(|known| if known.packages { Origin::Packages } else { Origin::Image });
-        // What is needed beside an app may have no recipe though the app has.
+        // A dependency may have no `[packages]` table even though the main app has one.
         let meant = |origin: &Origin| *origin != Origin::Packages || part.app.packages.is_some() || part.container == *self.name;
         match (self.request.from.filter(meant), before) {
             (Some(asked), Some(before)) if asked != before => {
@@ -97,7 +96,7 @@ impl<'a> Installation<'a> {
         }
     }
 
-    /// How the app itself is reached.
+    /// Returns the published ports and host names of the app's main container.
     pub fn exposure(&self) -> Result<Exposure> {
         let mut reach = Exposure { publish: self.request.publish.clone(), ..Exposure::default() };
         let app = self.app()?;
@@ -139,7 +138,7 @@ impl<'a> Installation<'a> {
     }
 }
 
-/// The error for an app that cannot be made of packages.
+/// Returns the error for an app that cannot be built from packages.
 pub fn no_packages_error(app: &App) -> Error {
     Error::usage(format!("{} cannot be made of packages", app.id))
         .hint("those that can: roost apps --filter packages=, or leave --from out")
@@ -152,7 +151,7 @@ fn parse_engine(word: &str) -> Result<Engine> {
     })
 }
 
-/// The host name of an address, if it is a name, and its port.
+/// Returns the host name of `url` (`None` for an IP address) and its explicit port.
 fn parse_host_and_port(url: &str, domain: &str) -> Result<(Option<String>, Option<u16>)> {
     let address = Address::parse(url).ok_or_else(|| Error::from(RequestError::BadUrl { url: url.to_owned() }))?;
     let host = address.part(UrlPart::Host);

@@ -1,4 +1,4 @@
-//! What an app is made of: itself, its database, and what it needs beside it.
+//! Works out the parts of an app: the app itself, its database and its dependencies.
 
 use super::Installation;
 use crate::{
@@ -12,17 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One container of an app.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// What it is called.
+    /// The container's name.
     pub container: Name,
-    /// What it is.
+    /// The catalogue entry that the container runs.
     pub app: App,
-    /// Made of packages.
+    /// Whether the image is built from distribution packages.
     pub packages: bool,
-    /// Whose database it is.
+    /// If this part is a database, the container that uses it.
     pub serves: Option<Name>,
-    /// The container of its own database.
+    /// The container of this part's database, if it has one.
     pub database: Option<Name>,
-    /// The containers of what it needs, by app.
+    /// The containers of this part's dependencies, by app name.
     pub needs: BTreeMap<String, Name>,
 }
 
@@ -31,7 +31,7 @@ impl Part {
         Self { container: name.clone(), app: app.clone(), packages: false, serves: None, database: None, needs: BTreeMap::new() }
     }
 
-    /// The image that it is made of, by its name in the cluster.
+    /// Returns the cluster's name for the image that this part runs.
     pub fn image(&self) -> String {
         match self.app.packages.as_ref().filter(|_| self.packages) {
             Some(packages) => packages.image(&self.app.id),
@@ -41,7 +41,7 @@ impl Part {
 }
 
 impl Installation<'_> {
-    /// The parts of the app, those that others need first, itself last.
+    /// Returns the parts of the app, with dependencies first and the app itself last.
     pub fn parts(&self) -> Result<Vec<Part>> {
         let app = self.app()?;
         let mut collector = PartCollector { catalogue: self.catalogue, parts: Vec::new() };
@@ -49,7 +49,8 @@ impl Installation<'_> {
         Ok(collector.parts)
     }
 
-    /// Refuses when a container of one of the parts is there, save one that this app was given before. Gives those.
+    /// Returns the containers of `parts` that already exist from an earlier installation of this app. Fails if the main container
+    /// exists, or if an unrelated container has a part's name.
     pub fn existing_containers(&self, parts: &[Part], exists: impl Fn(&Name) -> bool) -> Result<BTreeSet<Name>> {
         let mut standing = BTreeSet::new();
         for name in parts.iter().map(|part| &part.container).filter(|name| exists(name)) {
@@ -102,7 +103,8 @@ fn part_name(name: &Name, suffix: &str) -> Result<Name> {
     Name::parse("container", &format!("{name}-{suffix}"))
 }
 
-/// The database it gets: the one asked for, else the first it can use; none when it does without.
+/// Chooses an app's database engine: the requested one, or else its preferred one. Returns `None` if none is requested and the
+/// app does not require a database.
 fn choose_engine(app: &App, requested: Option<Engine>) -> Result<Option<Engine>> {
     let possible = app.database.as_ref().map(|database| database.engines.as_slice()).unwrap_or_default();
     match (requested, &app.database) {
@@ -115,7 +117,7 @@ fn choose_engine(app: &App, requested: Option<Engine>) -> Result<Option<Engine>>
     }
 }
 
-/// The kind of database that a remembered app was given.
+/// Returns the database engine that an installed app uses, according to its record.
 pub fn recorded_engine(catalogue: &Catalogue, record: &AppRecord) -> Option<Engine> {
     let container = part_name(&record.name, "db").ok()?;
     let part = record.parts.iter().find(|part| part.container == container)?;

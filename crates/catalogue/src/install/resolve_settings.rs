@@ -1,4 +1,5 @@
-//! What each part of an app is told: what is given and remembered stands, what is missing is generated.
+//! Resolves the settings of each part of an app. Requested and stored values are used as they are, and missing secrets are
+//! generated.
 
 use super::{Installation, Part};
 use crate::{
@@ -12,35 +13,34 @@ use crate::{
 use api::{Error, Name, Result, cluster::app::AppPart};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Characters of a generated password of a database.
+/// The length of a generated database password.
 const PASSWORD_LENGTH: usize = 24;
-/// Longest name of a user that every database takes (MySQL's limit).
+/// The longest user name that every database engine accepts (MySQL's limit).
 const MAX_USER_NAME_CHARS: usize = 32;
 
-/// Gives so many random letters and digits.
+/// A function that returns the given number of random letters and digits.
 pub type SecretGenerator<'a> = &'a mut dyn FnMut(usize) -> String;
 
-/// A part with all that it is told, and what is to be remembered of that.
+/// One part of an app with its settings resolved, and the record to store for it.
 pub struct ConfiguredPart {
-    /// The part.
     pub part: Part,
-    /// What is run.
+    /// The image, environment, ports and volumes that the part runs with.
     pub instance: Instance,
-    /// What makes the same again.
+    /// The record from which the part can be recreated with the same settings.
     pub record: AppPart,
-    /// Settings that were generated just now.
+    /// The names of the settings that were generated for this request.
     pub generated: BTreeSet<String>,
 }
 
 impl ConfiguredPart {
-    /// Passwords that were made just now.
+    /// Returns the secrets that were generated for this request, by setting name.
     pub fn generated_secrets(&self) -> BTreeMap<String, String> {
         self.generated.iter().filter_map(|name| Some((name.clone(), self.instance.env.get(name)?.clone()))).collect()
     }
 }
 
 impl Installation<'_> {
-    /// Tells each part what it has to know. What is missing is generated.
+    /// Resolves the settings of each part, and generates any missing secrets.
     pub fn resolve_settings(&self, parts: Vec<Part>, secrets: SecretGenerator<'_>) -> Result<Vec<ConfiguredPart>> {
         let mut accesses = BTreeMap::new();
         let mut out = Vec::new();
@@ -87,13 +87,14 @@ impl Installation<'_> {
         Ok(ConfiguredPart { part, instance, record: remembered, generated })
     }
 
-    /// The name by which others reach a container.
+    /// Returns a container's host name in the cluster's DNS.
     fn host(&self, container: &Name) -> String {
         format!("{container}.{}", self.domain)
     }
 }
 
-/// What is wrong with a part that nobody typed is not answered by repeating the command with another flag.
+/// Converts a part's problem into an API error. For a dependency, the hint is replaced by the container's name, because the
+/// user's flags only apply to the main app.
 fn part_error(problem: RequestError, part: &Part, is_main: bool) -> Error {
     let error = Error::from(problem);
     if is_main { error } else { Error { hint: None, ..error }.detail(format!("it would be {}", part.container)) }
@@ -103,20 +104,20 @@ fn is_generated(app: &App, setting: &str) -> bool {
     app.settings.get(setting).is_some_and(|setting| matches!(setting.source, Source::Secret { .. }))
 }
 
-/// Values of before, of settings that the app still has.
+/// Returns the stored values of the settings that the app still defines.
 fn stored_settings(app: &App, before: Option<&AppPart>) -> BTreeMap<String, String> {
     let all = before.into_iter().flat_map(|part| part.settings.iter().chain(&part.secrets));
     all.filter(|(name, _)| app.settings.contains_key(*name)).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Has a database made with a user of its own for whoever it is for.
+/// Fills in any missing settings that make a database container create a database and a user for the app named `user`.
 fn add_database_credentials(
     provider: &DatabaseProvider,
     user: &Name,
     settings: &mut BTreeMap<String, String>,
     secrets: SecretGenerator<'_>,
 ) {
-    // Underscores need no quotes in SQL.
+    // Replace hyphens with underscores, which need no quoting in SQL.
     let name: String = user.as_str().replace('-', "_").chars().take(MAX_USER_NAME_CHARS).collect();
     for setting in provider.database.iter().chain(&provider.user) {
         settings.entry(setting.clone()).or_insert_with(|| name.clone());
@@ -126,7 +127,7 @@ fn add_database_credentials(
     }
 }
 
-/// How a database is reached, from what it was told.
+/// Returns the connection details of a database, read from its resolved settings.
 fn database_access(provider: &DatabaseProvider, host: String, instance: &Instance) -> DatabaseAccess {
     let value_of =
         |setting: &Option<String>| setting.as_ref().and_then(|setting| instance.env.get(setting)).cloned().unwrap_or_default();
@@ -140,7 +141,7 @@ fn database_access(provider: &DatabaseProvider, host: String, instance: &Instanc
     }
 }
 
-/// The part with the settings that are kept.
+/// Creates the stored record of a part, with the settings that `should_store` selects.
 fn part_record(part: &Part, instance: &Instance, should_store: impl Fn(&str) -> bool) -> AppPart {
     let kept = instance.env.iter().filter(|(name, _)| should_store(name));
     let (secret, open): (BTreeMap<_, _>, BTreeMap<_, _>) =
@@ -156,7 +157,8 @@ fn part_record(part: &Part, instance: &Instance, should_store: impl Fn(&str) -> 
     }
 }
 
-/// The name of a volume: the container's, and where it is inside, with dots, which no container's name has.
+/// Returns a volume's name: the container's name followed by the mount path, with dots as separators. Container names contain no
+/// dots, which keeps the two apart.
 fn volume_name(container: &Name, path: &str) -> String {
     format!("{container}{}", path.replace(|c: char| !(c.is_ascii_alphanumeric() || "._-".contains(c)), "."))
 }

@@ -1,4 +1,4 @@
-//! From an app and a request to what is run: the pure part of `roost get`.
+//! Combines an app and a request into the configuration of a container. This is the part of `roost get` that does no I/O.
 
 pub mod request;
 pub mod resolve;
@@ -19,26 +19,25 @@ use std::{
     fmt,
 };
 
-/// What is run.
+/// The resolved configuration with which one app runs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// The image.
     pub image: String,
-    /// Replaces the image's command.
+    /// The command that replaces the image's default command.
     pub command: Option<Vec<String>>,
-    /// Its environment.
+    /// The environment variables, with all references resolved.
     pub env: BTreeMap<String, String>,
-    /// Which of its environment must not be shown.
+    /// The names of the variables in `env` whose values must not be displayed.
     pub secrets: BTreeSet<String>,
-    /// Every port it listens on.
+    /// All ports that the app listens on.
     pub ports: Vec<Port>,
-    /// Directories whose content must outlive its containers.
+    /// The directories whose content must outlive the app's containers.
     pub volumes: Vec<String>,
-    /// How its health is found out.
+    /// The app's health check.
     pub check: Option<Probe>,
 }
 
-/// Without the values of secrets.
+/// Redacts the values of secrets.
 impl fmt::Debug for Instance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |name: &String| if self.secrets.contains(name) { "…" } else { self.env[name].as_str() };
@@ -54,7 +53,8 @@ impl fmt::Debug for Instance {
     }
 }
 
-/// Turns an app into what is run. `secrets` gives so many random characters of letters and digits.
+/// Validates `request` against `app` and resolves the app's settings. `secrets` must return the given number of random letters
+/// and digits.
 pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) -> String) -> Result<Instance, RequestError> {
     check_settings(app, request)?;
     check_database(app, request)?;
@@ -83,7 +83,7 @@ pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) 
     Ok(instance)
 }
 
-/// Only settings it has, only values one can have, and all that must be given.
+/// Checks that the request sets only known settings, that its values are valid, and that every required setting has a value.
 fn check_settings(app: &App, request: &Request) -> Result<(), RequestError> {
     let known = || app.settings.keys().map(String::as_str);
     for (setting, value) in &request.settings {
@@ -109,7 +109,7 @@ fn check_settings(app: &App, request: &Request) -> Result<(), RequestError> {
     Err(RequestError::MissingSettings { app: app.id.clone(), settings, about })
 }
 
-/// A database it can use, or none if it does without.
+/// Checks that the request's database has a supported engine, and that there is one if the app requires it.
 fn check_database(app: &App, request: &Request) -> Result<(), RequestError> {
     let possible = app.database.as_ref().map(|database| database.engines.clone()).unwrap_or_default();
     match (&request.database, &app.database) {

@@ -1,24 +1,24 @@
-//! What is asked for of an app.
+//! The inputs for instantiating one app: its name, address, settings, database and dependencies.
 
 use crate::app::Engine;
 use std::{collections::BTreeMap, fmt};
 
-/// What is asked for.
+/// The inputs for instantiating one app.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Request {
-    /// What the instance is called: its name in DNS too.
+    /// The name of the instance, which is also its DNS name.
     pub name: String,
-    /// The address people reach it at: a name, or a URL; `http` when it does not say.
+    /// The app's public address, as a host name or URL. The scheme defaults to `http`.
     pub url: Option<String>,
-    /// Values of settings, which stand as they are given.
+    /// Explicit values for settings. They are used literally, without resolving references.
     pub settings: BTreeMap<String, String>,
-    /// The database that was made for it.
+    /// The connection details of the database that was created for the app.
     pub database: Option<DatabaseAccess>,
-    /// Where the apps are that it needs: host by app.
+    /// The host of each dependency, by app name.
     pub needs: BTreeMap<String, String>,
 }
 
-/// Without the values of settings, which may be passwords.
+/// Omits the values of settings, which may be passwords.
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request")
@@ -31,24 +31,21 @@ impl fmt::Debug for Request {
     }
 }
 
-/// How a database is reached.
+/// The connection details of a database.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DatabaseAccess {
-    /// What kind it is.
     pub engine: Engine,
-    /// Name or address.
+    /// The host name or IP address of the database server.
     pub host: String,
-    /// Port.
     pub port: u16,
     /// The database's name.
     pub name: String,
-    /// Who connects.
+    /// The database user that the app connects as.
     pub user: String,
-    /// With which password.
     pub password: String,
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for DatabaseAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}@{}:{}/{}", self.engine, self.user, self.host, self.port, self.name)

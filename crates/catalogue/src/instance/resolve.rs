@@ -1,4 +1,4 @@
-//! Values of settings: given, generated, or filled in from what they refer to.
+//! Resolves the values of settings: from the request, by generating a secret, or by filling in a template.
 
 use crate::{
     address::Address,
@@ -10,16 +10,15 @@ use crate::{
 use api::spec::limits;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A value, and whether it may be shown.
+/// The resolved value of a setting.
 #[derive(Clone, Debug)]
 pub struct Value {
-    /// The value.
     pub text: String,
-    /// It is a secret, or has one in it.
+    /// Whether the value is or contains a secret, and must not be displayed.
     pub secret: bool,
 }
 
-/// Finds each setting's value once, so that a secret is the same wherever it stands.
+/// Resolves the settings of one app. Each value is cached, so that all references to a generated secret get the same one.
 pub struct Resolver<'a> {
     app: &'a App,
     request: &'a Request,
@@ -29,7 +28,6 @@ pub struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    /// Nothing is known yet.
     pub fn new(
         app: &'a App,
         request: &'a Request,
@@ -39,8 +37,8 @@ impl<'a> Resolver<'a> {
         Self { app, request, address, secrets, resolved: BTreeMap::new() }
     }
 
-    /// The value of a setting. Nothing when it is left out: it is optional, for another kind of database, or refers to
-    /// something that is left out.
+    /// Resolves a setting. Returns `None` if the setting is omitted: it is optional and unset, is for another database engine, or
+    /// refers to something that is omitted.
     pub fn resolve_setting(&mut self, name: &str) -> Result<Option<Value>, RequestError> {
         if let Some(known) = self.resolved.get(name) {
             return Ok(known.clone());
@@ -72,7 +70,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// A text with its references filled in; nothing when one of them leads to what is left out.
+    /// Substitutes the references in a template. Returns `None` if one of them refers to something that is omitted.
     fn fill_template(&mut self, name: &str, text: &Template) -> Result<Option<Value>, RequestError> {
         let mut filled = Value { text: String::new(), secret: false };
         for piece in &text.0 {
@@ -84,7 +82,7 @@ impl<'a> Resolver<'a> {
                     filled.secret |= value.secret;
                 }
             }
-            // Values that refer to others twice, which do the same, would outgrow everything.
+            // Check the size after each piece, because a chain of repeated references grows exponentially.
             if filled.text.len() > limits::ENV_VALUE {
                 return Err(RequestError::BadValue { setting: name.to_owned(), most: limits::ENV_VALUE });
             }
@@ -101,7 +99,7 @@ impl<'a> Resolver<'a> {
                 None if self.app.url_optional => Ok(None),
                 None => Err(RequestError::MissingUrl { app: self.app.id.clone() }),
             },
-            // That one is there if it must be, has been checked.
+            // `instantiate` has already checked that a required database is present.
             Reference::Database(part) => {
                 let word = |access: &DatabaseAccess| {
                     self.app.database.as_ref().map_or("", |it| it.engine_name(access.engine)).to_owned()
@@ -116,7 +114,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Whether a setting's value is a secret or would have one in it, so that one that is given instead is one too.
+/// Whether a setting's default value is or contains a secret. A value that the user sets instead is then treated as a secret too.
 fn is_secret(app: &App, name: &str) -> bool {
     let reveals_password = |reference: &Reference| matches!(reference, Reference::Database(part) if contains_password(*part));
     let (mut waiting, mut seen) = (vec![name], BTreeSet::from([name]));
@@ -130,7 +128,7 @@ fn is_secret(app: &App, name: &str) -> bool {
     false
 }
 
-/// Whether a part of a database's access has the password in it.
+/// Whether this part of a database's connection details contains the password.
 const fn contains_password(part: DatabasePart) -> bool {
     matches!(part, DatabasePart::Password | DatabasePart::Url)
 }
@@ -156,7 +154,7 @@ fn database_url(access: &DatabaseAccess, word: &str) -> String {
     format!("{word}://{credentials}{host}:{port}/{}", percent_encode(&access.name))
 }
 
-/// Escapes what has a meaning in URLs (RFC 3986, section 2.1).
+/// Percent-encodes the characters that are special in URLs (RFC 3986, section 2.1).
 fn percent_encode(text: &str) -> String {
     let mut out = String::new();
     for byte in text.bytes() {

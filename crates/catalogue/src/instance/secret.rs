@@ -1,9 +1,9 @@
-//! Secrets in the form an app wants them: as characters, or as bytes written in hex or base64.
+//! Generates secrets in the encoding that an app expects: plain characters, hex or base64.
 
-/// How a generated secret is written.
+/// The encoding of a generated secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// As it comes.
+    /// Random letters and digits, without further encoding.
     Characters,
     /// Two hex digits for each byte.
     Hex,
@@ -12,7 +12,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// Generates a secret. The characters that come are the bytes that are written.
+    /// Generates a secret from `length` random characters. For hex and base64, those characters are the bytes that are encoded.
     pub fn generate(self, length: usize, secrets: &mut dyn FnMut(usize) -> String) -> String {
         let raw = secrets(length);
         match self {
@@ -23,7 +23,7 @@ impl Form {
     }
 }
 
-/// The alphabet of base64, by value.
+/// The base64 alphabet, indexed by digit value.
 const BASE64_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 fn base64(bytes: &[u8]) -> String {
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn base64_as_in_the_standard() {
-        // RFC 4648, section 10.
+        // The test vectors of RFC 4648, section 10.
         for (plain, encoded) in [
             ("", ""),
             ("f", "Zg=="),

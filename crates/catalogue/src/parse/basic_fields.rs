@@ -1,4 +1,4 @@
-//! Fields that stand for themselves: home, image, ports, volumes, command.
+//! Parses an app's basic fields: `home`, `image`, `web`, `ports`, `publish`, `volumes` and `command`.
 
 use crate::{
     app::{App, Check, Port},
@@ -7,10 +7,10 @@ use crate::{
 use api::spec::{PortRange, Protocol, limits};
 use std::collections::BTreeSet;
 
-/// Most volumes of one app.
+/// The maximum number of volumes of one app.
 const MAX_VOLUMES: usize = 32;
 
-/// Its web site.
+/// Parses `home`, the URL of the app's web site.
 pub fn parse_home(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
     let home = fields.required_line("home", "its web site", out);
     let rest = home.strip_prefix("https://").or_else(|| home.strip_prefix("http://"));
@@ -21,7 +21,7 @@ pub fn parse_home(fields: &mut TableReader, out: &mut ErrorCollector) -> String 
     home
 }
 
-/// Its image, which must say which version.
+/// Parses `image`, which must have a tag or a digest.
 pub fn parse_image(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
     let image = fields.required_line("image", "where it is fetched from, with a tag", out);
     if image.is_empty() {
@@ -37,7 +37,7 @@ pub fn parse_image(fields: &mut TableReader, out: &mut ErrorCollector) -> String
     image
 }
 
-/// The port that answers HTTP.
+/// Parses `web`, the app's HTTP port.
 pub fn parse_web_port(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<u16> {
     let path = fields.path("web");
     let number = fields.number("web", out)?;
@@ -48,12 +48,12 @@ pub fn parse_web_port(fields: &mut TableReader, out: &mut ErrorCollector) -> Opt
     port
 }
 
-/// Every port.
+/// Parses `ports`, which defaults to an empty list.
 pub fn parse_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<Port> {
     parse_optional_ports(fields, out).unwrap_or_default()
 }
 
-/// Every port, if any are written down.
+/// Parses `ports`. Returns `None` if the field is absent.
 pub fn parse_optional_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<Port>> {
     let path = fields.path("ports");
     let texts = fields.texts("ports", out)?;
@@ -80,7 +80,7 @@ pub fn parse_optional_ports(fields: &mut TableReader, out: &mut ErrorCollector) 
     Some(ports)
 }
 
-/// The port ranges that are always published.
+/// Parses `publish`, the port ranges that are always published. They must not overlap.
 pub fn parse_publish(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<PortRange> {
     let path = fields.path("publish");
     let mut ranges: Vec<PortRange> = Vec::new();
@@ -105,12 +105,12 @@ fn parse_port_range(text: &str) -> Option<PortRange> {
     (first < last).then_some(PortRange { first, last, protocol })
 }
 
-/// Directories that must outlive a container.
+/// Parses `volumes`, the directories that must outlive a container. It defaults to an empty list.
 pub fn parse_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<String> {
     parse_optional_volumes(fields, out).unwrap_or_default()
 }
 
-/// The same, if any are written down.
+/// Parses `volumes`. Returns `None` if the field is absent.
 pub fn parse_optional_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<String>> {
     let path = fields.path("volumes");
     let volumes = fields.texts("volumes", out)?;
@@ -129,13 +129,14 @@ pub fn parse_optional_volumes(fields: &mut TableReader, out: &mut ErrorCollector
     Some(volumes)
 }
 
-/// Absolute, below the root, each part a name, no slash at the end.
+/// Whether `text` is a clean absolute path other than `/`: no `.`, `..` or empty components, control characters or trailing
+/// slash.
 pub fn is_path(text: &str) -> bool {
     let part = |part: &str| !matches!(part, "" | "." | "..") && !part.chars().any(char::is_control);
     text.strip_prefix('/').is_some_and(|below| below.split('/').all(part))
 }
 
-/// Program and arguments, if they are given.
+/// Parses the optional field `name` as a program with its arguments.
 pub fn parse_command(fields: &mut TableReader, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
     let words = fields.texts(name, out)?;
     let path = fields.path(name);
@@ -148,22 +149,22 @@ pub fn parse_command(fields: &mut TableReader, name: &'static str, out: &mut Err
     Some(words)
 }
 
-/// A port from its digits.
+/// Parses a port number from 1 to 65535.
 pub fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port != 0)
 }
 
-/// Why a port is none.
+/// Returns the error message for an invalid port number.
 pub fn invalid_port_message(text: &str) -> String {
     format!("port {text} is not a port: 1 to 65535")
 }
 
-/// Complains when the web port, or the one that is checked, is not among its TCP ports, or is not there.
+/// Checks that the web port and the TCP check's port are among the app's TCP ports, and that an HTTP check has a web port.
 ///
-/// `inside` is what the fields' names begin with.
+/// `prefix` is prepended to field names in errors.
 pub fn validate_ports(prefix: &str, app: &App, out: &mut ErrorCollector) {
     let checked = match app.check {
-        // 0 has been complained about.
+        // Port 0 stands for an invalid port, which has already been reported.
         Some(Check::Tcp(port)) if port != 0 => Some(port),
         _ => None,
     };

@@ -1,4 +1,4 @@
-//! How apps stand to each other: what one needs must be there and must not need it back, and each has its own title.
+//! Validates apps against each other: dependencies must exist and have no cycles, and titles must be unique.
 
 use crate::{
     app::App,
@@ -8,7 +8,7 @@ use crate::{
 use api::error::suggest;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What is wrong between these apps.
+/// Returns the errors that involve several apps: unknown dependencies, dependency cycles and duplicate titles.
 pub fn check(apps: &BTreeMap<String, App>) -> Vec<ValidationError> {
     let mut errors: Vec<ValidationError> = apps.values().flat_map(|app| unknown_dependency_errors(app, apps)).collect();
     errors.extend(cycle_errors(apps));
@@ -53,8 +53,8 @@ fn duplicate_title_errors(apps: &BTreeMap<String, App>) -> Vec<ValidationError> 
     shared.filter_map(says).collect()
 }
 
-/// The shortest way from a name back to itself, if there is one and none on it comes earlier in the alphabet: so each circle
-/// is found once. The name stands at both ends.
+/// Returns the shortest cycle through `start`, with `start` at both ends. `next` returns a name's successors. Cycles with a name
+/// that sorts before `start` are skipped, so that each cycle is found only once.
 pub fn find_cycle<'a>(start: &'a str, next: &dyn Fn(&str) -> Vec<&'a str>) -> Option<Vec<&'a str>> {
     let mut waiting = VecDeque::from([vec![start]]);
     let mut seen = BTreeSet::new();
@@ -71,7 +71,7 @@ pub fn find_cycle<'a>(start: &'a str, next: &dyn Fn(&str) -> Vec<&'a str>) -> Op
     None
 }
 
-/// A circle in words: `a needs b, b needs a`.
+/// Formats a cycle for an error message: `a needs b, b needs a`.
 pub fn describe_cycle(cycle: &[&str], verb: &str) -> String {
     let steps: Vec<String> = cycle.windows(2).map(|pair| format!("{} {verb} {}", pair[0], pair[1])).collect();
     steps.join(", ")

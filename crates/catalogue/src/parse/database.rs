@@ -1,4 +1,4 @@
-//! The table `[database]`: what kinds an app can use, and what it calls them.
+//! Parses the `[database]` table: the engines that an app supports, and its own names for them.
 
 use crate::{
     app::{Database, Engine},
@@ -7,7 +7,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The database it wants, if it wants one.
+/// Parses the optional `[database]` table.
 pub fn parse_database(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Database> {
     let mut fields = TableReader::new("database.", fields.table("database", out)?);
     let mut engines = Vec::new();
@@ -48,7 +48,7 @@ fn parse_engine_names(fields: &mut TableReader, engines: &[Engine], out: &mut Er
     words
 }
 
-/// The engine of this word; complains when there is none.
+/// Parses an engine name, and records an error for `field` if the name is unknown.
 pub fn parse_engine(field: &str, word: &str, out: &mut ErrorCollector) -> Option<Engine> {
     let engine = Engine::from_name(word);
     if engine.is_none() {

@@ -1,9 +1,11 @@
-//! Where in a file a field stands, so that a complaint about it is found at once.
+//! Finds the line of a field in a TOML file, for error messages.
 
 use toml::de::{DeTable, DeValue};
 
-/// The line of a field, from 1: of `ports.1` that of the second port. The line of what is around it when it is not there; 0 when
-/// nothing is around it, or the file is not TOML.
+/// Returns the line of `field`, counted from 1. Array items are addressed by index: `ports.1` is the second port.
+///
+/// For a missing field, returns the line of its closest existing parent. Returns 0 if there is no such parent or the text is not
+/// valid TOML.
 pub fn find_field_line(text: &str, field: &str) -> usize {
     let Ok(table) = DeTable::parse(text) else { return 0 };
     match find_field_offset(table.get_ref(), field) {
@@ -13,7 +15,7 @@ pub fn find_field_line(text: &str, field: &str) -> usize {
 }
 
 fn find_field_offset(table: &DeTable<'_>, field: &str) -> Option<usize> {
-    // Names of settings may have dots themselves: the longest that fits is meant.
+    // Setting names may contain dots, so choose the longest key that matches.
     let mut fits: Vec<_> = table.iter().filter_map(|(key, value)| Some((key, value, strip_key(field, key.get_ref())?))).collect();
     fits.sort_by_key(|(_, _, rest)| rest.len());
     let (key, value, rest) = fits.first()?;
@@ -25,7 +27,7 @@ fn find_field_offset(table: &DeTable<'_>, field: &str) -> Option<usize> {
     inner.or(Some(key.span().start))
 }
 
-/// What of a field's path comes after this key.
+/// Returns the rest of a dotted field path after `key`, or `None` if the path does not start with that key.
 fn strip_key<'a>(field: &'a str, key: &str) -> Option<&'a str> {
     let rest = field.strip_prefix(key)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('.') }

@@ -1,4 +1,4 @@
-//! The table `[check]`: how an app's health is found out.
+//! Parses the `[check]` table, which defines an app's health check.
 
 use super::basic_fields;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     word_list::join_and,
 };
 
-/// Its check, if it has one.
+/// Parses the optional `[check]` table, which must have exactly one of `http`, `tcp` and `command`.
 pub fn parse_check(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Check> {
     let path = fields.path("check");
     let mut fields = TableReader::new(format!("{path}."), fields.table("check", out)?);

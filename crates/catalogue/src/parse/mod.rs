@@ -1,4 +1,4 @@
-//! From the text of a file to an app, with everything that is wrong said at once.
+//! Parses and validates a catalogue file, and reports all of its errors at once.
 
 mod basic_fields;
 pub mod cross_app_checks;
@@ -19,10 +19,10 @@ use crate::{
 use std::collections::BTreeSet;
 use toml::Table;
 
-/// Longest file that is read: a page or two is usual.
+/// The maximum size of a catalogue file in bytes. A typical file is a page or two.
 const MAX_FILE_BYTES: usize = 64 * 1024;
 
-/// Reads the file `apps/<id>.toml`. What is refused is refused with everything that is wrong with it.
+/// Parses `text` as the file `apps/<id>.toml`. On failure, returns every validation error in the file.
 pub fn parse(id: &str, text: &str) -> Result<App, ValidationErrors> {
     let mut out = ErrorCollector::new(file_name(id));
     if let Err(error) = api::Name::parse("valid app", id) {

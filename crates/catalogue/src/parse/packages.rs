@@ -1,4 +1,4 @@
-//! The table `[packages]`: how an app is made from a distribution's packages.
+//! Parses the `[packages]` table, which defines how an app is built from distribution packages.
 
 use super::{basic_fields, health_check};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 use std::collections::BTreeMap;
 use toml::Value;
 
-/// How it is made from packages, if it can be.
+/// Parses the optional `[packages]` table.
 pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Packages> {
     let mut fields = TableReader::new("packages.", fields.table("packages", out)?);
     let packages = Packages {

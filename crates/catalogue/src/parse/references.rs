@@ -1,4 +1,4 @@
-//! What the settings of an app refer to: it must be there, and lead back to nobody.
+//! Validates the references in an app's settings: their targets must exist, and they must not form a cycle.
 
 use crate::{
     app::{App, Database, Source},
@@ -10,7 +10,7 @@ use crate::{
 };
 use api::error::suggest;
 
-/// Whether it does without its address, from the field `url`.
+/// Parses the value of the `url` field, and returns whether the app can run without a public address.
 pub fn parse_url_optional(app: &App, word: Option<&str>, out: &mut ErrorCollector) -> bool {
     let refers = app.settings.values().flat_map(|setting| setting.source.references()).any(|it| matches!(it, Reference::Url(_)));
     match word {
@@ -28,7 +28,7 @@ pub fn parse_url_optional(app: &App, word: Option<&str>, out: &mut ErrorCollecto
     }
 }
 
-/// Complains about references that lead nowhere or in a circle, and about engines the app cannot use.
+/// Records errors for unresolvable references, reference cycles, and settings for engines that the app does not support.
 pub fn validate(app: &App, out: &mut ErrorCollector) {
     for (name, setting) in &app.settings {
         let field = format!("settings.{name}");

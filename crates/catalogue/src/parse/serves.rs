@@ -1,4 +1,4 @@
-//! The table `[serves]`: how an app is a database for others.
+//! Parses the `[serves]` table, which lets an app be the database of other apps.
 
 use super::{basic_fields, database};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     parse::table_reader::{ErrorCollector, TableReader},
 };
 
-/// How it is another's database, if it can be one.
+/// Parses the optional `[serves]` table, and checks that the settings it names exist.
 pub fn parse_serves(fields: &mut TableReader, app: &App, out: &mut ErrorCollector) -> Option<DatabaseProvider> {
     let mut fields = TableReader::new("serves.", fields.table("serves", out)?);
     let word = fields.required_line("engine", "which kind of database it is", out);

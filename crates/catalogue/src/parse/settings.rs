@@ -1,4 +1,4 @@
-//! The tables `[settings.<NAME>]`: environment variables and where their values come from.
+//! Parses the `[settings.<NAME>]` tables: an app's environment variables and the sources of their values.
 
 use super::database::parse_engine;
 use crate::{
@@ -12,12 +12,12 @@ use api::spec::limits;
 use std::collections::BTreeMap;
 use toml::{Table, Value};
 
-/// Shortest secret: shorter ones are guessed.
+/// The minimum length of a generated secret. Shorter secrets can be guessed.
 const MIN_SECRET_LENGTH: i64 = 8;
-/// Longest secret: no app asks for more.
+/// The maximum length of a generated secret. No app needs more.
 const MAX_SECRET_LENGTH: i64 = 256;
 
-/// All its settings.
+/// Parses all `[settings.<NAME>]` tables of an app.
 pub fn parse_settings(fields: &mut TableReader, out: &mut ErrorCollector) -> BTreeMap<String, Setting> {
     let tables = fields.table("settings", out).unwrap_or_default();
     if tables.len() > limits::ENV_ENTRIES {
@@ -62,7 +62,7 @@ fn parse_setting(name: &str, table: Table, out: &mut ErrorCollector) -> Setting 
     setting
 }
 
-/// Exactly one of the four ways to come by a value.
+/// Parses the source of a setting's value, which must be exactly one of `value`, `secret`, `required` and `optional`.
 fn parse_source(name: &str, fields: &mut TableReader, out: &mut ErrorCollector) -> Source {
     let mut sources = Vec::new();
     if let Some(text) = parse_value(name, fields, out) {
@@ -95,7 +95,7 @@ fn parse_value(name: &str, fields: &mut TableReader, out: &mut ErrorCollector) -
         out.add(&path, format!("{path} cannot be a value: at most {} bytes, none of them 0", limits::ENV_VALUE));
     }
     let parsed = Template::parse(&text).map_err(|why| out.add(&path, format!("settings.{name}: {why}")));
-    // Something stands there, if not what it should be.
+    // Return an empty template for an invalid value, so that the setting is not also reported as having no value.
     Some(parsed.unwrap_or(Template(Vec::new())))
 }
 

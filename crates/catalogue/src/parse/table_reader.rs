@@ -1,4 +1,4 @@
-//! Fields of a table, taken out one by one, so that everything that is wrong is found in one reading.
+//! Reads typed fields from a TOML table and collects validation errors, so that one pass reports every error in a file.
 
 use crate::{
     error::{ValidationError, ValidationErrors},
@@ -8,19 +8,18 @@ use crate::{
 use api::error::{sanitise_message, suggest};
 use toml::{Table, Value};
 
-/// What is wrong with a file, as it is found.
+/// Collects the validation errors of one catalogue file.
 pub struct ErrorCollector {
     file: String,
     errors: Vec<ValidationError>,
 }
 
 impl ErrorCollector {
-    /// None yet.
     pub fn new(file: String) -> Self {
         Self { file, errors: Vec::new() }
     }
 
-    /// One more.
+    /// Records an error for `field`.
     pub fn add(&mut self, field: impl Into<String>, message: impl Into<String>) {
         self.errors.push(ValidationError {
             file: self.file.clone(),
@@ -30,44 +29,44 @@ impl ErrorCollector {
         });
     }
 
-    /// Says of each complaint in which line of the text its field stands.
+    /// Sets each error's line number to the line of its field in `text`.
     pub fn set_line_numbers(&mut self, text: &str) {
         for error in &mut self.errors {
             error.line = find_field_line(text, &error.field);
         }
     }
 
-    /// What has been found, as the reason of a refusal.
     pub fn into_errors(self) -> ValidationErrors {
         ValidationErrors(self.errors)
     }
 
-    /// The value, if there is nothing to complain about.
+    /// Returns `value` if no error was recorded, and the errors otherwise.
     pub fn into_result<T>(self, value: T) -> Result<T, ValidationErrors> {
         if self.errors.is_empty() { Ok(value) } else { Err(self.into_errors()) }
     }
 }
 
-/// A table whose fields are being taken out.
+/// A reader for one TOML table. Each field is removed as it is read, so that any remaining fields can be reported as unknown.
 pub struct TableReader {
-    /// What its fields' names begin with: nothing, `database.`, `settings.TOKEN.`.
+    /// The prefix of this table's field paths: empty, `database.` or `settings.TOKEN.`.
     prefix: String,
     table: Table,
     known_fields: Vec<&'static str>,
 }
 
 impl TableReader {
-    /// All fields of a table.
+    /// Creates a reader for `table`. `prefix` is prepended to field names in errors.
     pub fn new(prefix: impl Into<String>, table: Table) -> Self {
         Self { prefix: prefix.into(), table, known_fields: Vec::new() }
     }
 
-    /// The full name of a field.
+    /// Returns the full dotted path of the field `name`.
     pub fn path(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    /// One line of text that must be there; empty when it is not.
+    /// Reads a required single-line string. If it is missing, records an error that describes it as `what` and returns an empty
+    /// string.
     pub fn required_line(&mut self, name: &'static str, what: &str, out: &mut ErrorCollector) -> String {
         let path = self.path(name);
         if !self.table.contains_key(name) {
@@ -78,7 +77,7 @@ impl TableReader {
         self.optional_line(name, out).unwrap_or_default()
     }
 
-    /// One line of text, if it is there.
+    /// Reads an optional string, and records an error if it is blank or has control characters.
     pub fn optional_line(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
         let path = self.path(name);
         let text = self.text(name, out)?;
@@ -88,7 +87,7 @@ impl TableReader {
         Some(text)
     }
 
-    /// A text, if it is there.
+    /// Reads an optional string field.
     pub fn text(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
         self.read_field(name, "a text, in quotes", out, |value| match value {
             Value::String(text) => Some(text),
@@ -96,7 +95,7 @@ impl TableReader {
         })
     }
 
-    /// Texts; none when the field is not there.
+    /// Reads an optional array of strings.
     pub fn texts(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
         self.read_field(name, "texts, as in [\"a\", \"b\"]", out, |value| {
             let Value::Array(values) = value else { return None };
@@ -104,17 +103,17 @@ impl TableReader {
         })
     }
 
-    /// True or false; false when the field is not there.
+    /// Reads a boolean field, which defaults to `false`.
     pub fn flag(&mut self, name: &'static str, out: &mut ErrorCollector) -> bool {
         self.read_field(name, "true or false", out, |value| value.as_bool()).unwrap_or_default()
     }
 
-    /// A whole number, if it is there.
+    /// Reads an optional integer field.
     pub fn number(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<i64> {
         self.read_field(name, "a whole number", out, |value| value.as_integer())
     }
 
-    /// A table, if it is there.
+    /// Reads an optional nested table.
     pub fn table(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Table> {
         let wanted = format!("a table, below [{}]", self.path(name));
         self.read_field(name, &wanted, out, |value| match value {
@@ -123,7 +122,7 @@ impl TableReader {
         })
     }
 
-    /// Tables; none when the field is not there.
+    /// Reads an array of tables, which defaults to empty.
     pub fn tables(&mut self, name: &'static str, out: &mut ErrorCollector) -> Vec<Table> {
         let wanted = format!("tables, each below [[{}]]", self.path(name));
         let tables = self.read_field(name, &wanted, out, |value| {
@@ -133,7 +132,7 @@ impl TableReader {
         tables.unwrap_or_default()
     }
 
-    /// Complains about what is left.
+    /// Records an error for each field that was not read, with a suggestion or the list of known fields.
     pub fn finish(self, out: &mut ErrorCollector) {
         for name in self.table.keys() {
             let path = self.path(name);

@@ -1,13 +1,13 @@
-//! The files in `apps`: each is right, says where its image is, and can be made into something that runs.
+//! Tests that each built-in app in `apps` is valid, names its image's registry, and can be instantiated.
 
 use super::{builtin_catalogue, database, fake_secrets};
 use crate::{App, Engine, Request, Source, instantiate};
 use std::collections::BTreeMap;
 
-/// Apps that are there at least.
+/// The minimum number of apps that the built-in catalogue must have.
 const MIN_APPS: usize = 210;
 
-/// Apps whose image is `latest`: nobody knows which version runs. The list may only shrink.
+/// The apps whose image has the tag `latest`, so that their version is not pinned. This list may only shrink.
 const UNPINNED_APPS: [&str; 13] = [
     "excalidraw",
     "flarum",
@@ -24,7 +24,7 @@ const UNPINNED_APPS: [&str; 13] = [
     "wekan",
 ];
 
-/// Where apps stand. A new shelf is a decision, a mistyped one is not.
+/// The expected categories. Listing them here catches a mistyped category, and makes adding one deliberate.
 const CATEGORIES: [&str; 24] = [
     "AI",
     "Admin tools",
@@ -52,7 +52,7 @@ const CATEGORIES: [&str; 24] = [
     "Wiki & documents",
 ];
 
-/// Longest summary that fits beside a name in a terminal.
+/// The longest summary, in characters, that fits beside an app's name in a terminal.
 const MAX_SUMMARY_CHARS: usize = 80;
 
 #[test]
@@ -113,7 +113,7 @@ fn only_the_expected_categories_exist() {
     assert_eq!(catalogue.categories().into_keys().collect::<Vec<_>>(), CATEGORIES);
 }
 
-/// Apps that can be made from packages at least.
+/// The minimum number of apps that can be built from distribution packages.
 const MIN_PACKAGED_APPS: usize = 12;
 
 #[test]
@@ -123,7 +123,7 @@ fn enough_apps_can_be_built_from_packages() {
     assert!(packaged.len() >= MIN_PACKAGED_APPS, "{}", packaged.len());
     for app in packaged {
         let packages = app.packages.as_ref().unwrap();
-        // What runs is of the packages, or a file of ours.
+        // The program must be an absolute path: a file from a package or from the app's `files`.
         let program = &packages.command[0];
         assert!(program.starts_with('/'), "{}: {program}", app.id);
         assert!(app.packaged().is_some_and(|packaged| packaged.check.is_some()), "{} has no check", app.id);
@@ -149,7 +149,7 @@ fn each_kind_of_database_is_served_by_one_app() {
     }
 }
 
-/// A request with everything an app can ask for.
+/// Returns a request that supplies everything `app` can require.
 fn complete_request(app: &App, engine: Option<Engine>) -> Request {
     let required = app.settings.iter().filter(|(_, setting)| setting.source == Source::Required);
     Request {

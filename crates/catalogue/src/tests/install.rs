@@ -1,4 +1,4 @@
-//! Apps put together: their parts, what those are told, and what is in the way.
+//! Tests of planning an installation: its parts, their settings, and conflicts with existing containers.
 
 use crate::{Catalogue, ConfiguredPart, Installation, Part};
 use api::{
@@ -42,7 +42,7 @@ fn a_database_is_made_first_with_a_user_of_its_own() {
     assert_eq!(app.instance.env["WORDPRESS_DB_PASSWORD"], db.instance.env["MARIADB_PASSWORD"]);
     assert_eq!(app.part.database, Some(name("my-blog-db")));
     assert_eq!(db.record.volumes, [("my-blog-db.var.lib.mysql".to_owned(), "/var/lib/mysql".to_owned())].into());
-    // What follows from other values is not remembered; what was made is, and is a secret.
+    // Values derived from other settings are not stored. Generated values are stored, as secrets.
     assert!(app.record.secrets.is_empty(), "{:?}", app.record);
     let secrets: Vec<&str> = db.record.secrets.keys().map(String::as_str).collect();
     assert_eq!(secrets, ["MARIADB_PASSWORD", "MARIADB_ROOT_PASSWORD"]);
@@ -95,7 +95,7 @@ fn existing_containers_are_reused_or_conflict() {
     assert_eq!(standing(None, &["other"]), Ok(BTreeSet::new()));
     assert_eq!(standing(Some(&record), &["my-blog-db"]), Ok([name("my-blog-db")].into()));
     let refused = |record, names: &[&str]| standing(record, names).unwrap_err();
-    // Its database comes first.
+    // The database is checked first and is reused, so the error is about the main container.
     assert_eq!(refused(Some(&record), &["my-blog", "my-blog-db"]), "app my-blog is there already");
     assert_eq!(refused(None, &["my-blog"]), "there is a container my-blog already");
     assert_eq!(refused(None, &["my-blog-db"]), "there is a container my-blog-db already, which its part would be called");

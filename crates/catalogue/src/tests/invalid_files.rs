@@ -1,9 +1,9 @@
-//! Wrong files, each with the exact sentences it gets.
+//! Tests that invalid catalogue files produce exactly the expected error messages.
 
 use super::builtin_catalogue;
 use crate::{Catalogue, parse};
 
-/// A file with nothing wrong.
+/// A valid catalogue file, which the tests modify.
 const GOOD: &str = r#"title = "Blog"
 summary = "Says what somebody thinks"
 category = "CMS & blogs"
@@ -38,7 +38,7 @@ fn error_messages(id: &str, text: &str) -> Vec<String> {
     }
 }
 
-/// What is said when a piece of the good file is another one.
+/// Replaces `good` with `wrong` in the valid file, and asserts that parsing gives exactly the `expected` messages.
 #[track_caller]
 fn assert_errors(good: &str, wrong: &str, expected: &[&str]) {
     assert!(GOOD.contains(good), "{good}");

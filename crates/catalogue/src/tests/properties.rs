@@ -1,10 +1,10 @@
-//! Laws: no text makes `parse` panic, and no request leaves a reference behind.
+//! Property tests: `parse` never panics, and instantiation resolves every reference.
 
 use super::{builtin_catalogue, database, fake_secrets};
 use crate::{App, Engine, Request, instantiate, parse};
 use proptest::prelude::*;
 
-/// Pieces that files are made of, right and wrong.
+/// Field names and table headers from which random files are assembled.
 const FIELD_FRAGMENTS: [&str; 29] = [
     "title",
     "image",
@@ -37,7 +37,7 @@ const FIELD_FRAGMENTS: [&str; 29] = [
     "needs",
 ];
 
-/// Values, right and wrong.
+/// Valid and invalid TOML values for random files.
 const VALUES: [&str; 18] = [
     "\"x\"",
     "\"\"",

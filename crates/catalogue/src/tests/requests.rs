@@ -1,4 +1,4 @@
-//! What a request becomes, and why some are refused.
+//! Tests of `instantiate`: the instances that requests produce, and the errors for invalid requests.
 
 use super::{builtin_catalogue, database, fake_secrets};
 use crate::{App, Engine, Instance, Request, RequestError, instantiate, parse};
@@ -48,7 +48,7 @@ fn wordpress_gets_its_database() {
     assert_eq!(instance.check, Some(Probe::http(80, "/wp-login.php")));
 }
 
-/// An app with one of everything.
+/// An app definition that uses every kind of setting and reference.
 const FULL_FEATURED_APP: &str = r#"title = "All"
 summary = "One of everything"
 category = "Test"

@@ -1,4 +1,4 @@
-//! What is found, in which order, and what is suggested instead.
+//! Tests of catalogue search: matches, their order, suggestions, and the order of dependencies.
 
 use super::builtin_catalogue;
 

@@ -7,7 +7,7 @@ use wire::client::Client;
 /// Exit code when a dry run would change something.
 const WOULD_CHANGE: u8 = 2;
 
-/// Where a change is asked for.
+/// The HTTP method and path of a request that changes something.
 pub struct Route<'a> {
     pub method: Method,
     pub path: &'a str,
@@ -31,7 +31,7 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Asks what a change would do, and says it; the exit code of the dry run.
+/// Sends a change as a dry run, prints what it would do, and returns the dry run's exit code.
 pub async fn send_dry_run<B: serde::Serialize + Sync>(
     client: &Client,
     Route { method, path }: Route<'_>,
@@ -41,7 +41,8 @@ pub async fn send_dry_run<B: serde::Serialize + Sync>(
     print_dry_run(&client.send(method, &format!("{path}{mark}dry_run=true"), body).await?)
 }
 
-/// Makes a change that is true once names and routes have followed, or only says what it would do; its exit code.
+/// Sends a change and waits until DNS names and routes reflect it. With `dry_run`, only prints what would change. Returns the
+/// exit code.
 pub async fn apply_change<B: serde::Serialize + Sync>(client: &Client, to: Route<'_>, body: &B, dry_run: bool) -> Result<u8> {
     if dry_run {
         return send_dry_run(client, to, body).await;
@@ -52,13 +53,13 @@ pub async fn apply_change<B: serde::Serialize + Sync>(client: &Client, to: Route
     Ok(0)
 }
 
-/// Says what would be done that only its doing could judge.
+/// Prints the dry-run line for an action that cannot be checked without performing it. Returns [`WOULD_CHANGE`].
 pub fn print_planned_action(line: &str) -> Result<u8> {
     crate::output::print(&format!("{line}\n"))?;
     Ok(WOULD_CHANGE)
 }
 
-/// Says what a dry run would change; its exit code.
+/// Prints the changes that a dry run reported, and returns its exit code.
 pub fn print_dry_run(changed: &ChangeSummary) -> Result<u8> {
     let text: String = changed.summary.iter().map(|line| format!("{line}\n")).collect();
     crate::output::print(&text)?;

@@ -1,14 +1,15 @@
-//! Which cluster is meant: the socket or context given, the current context, this server's, or the one sandbox on this machine.
+//! Selects the cluster to connect to: an explicit socket or context, the current context, this server, or a sandbox on this
+//! machine.
 
 use crate::{client::contexts, parser::flags::Global};
 use api::{Error, Kind, Name, Result, path};
 use std::path::{Path, PathBuf};
 use wire::client::Client;
 
-/// Environment variable with the socket of the cluster to talk to. Empty means none.
+/// The environment variable with the path of the cluster's socket. An empty value counts as unset.
 const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
-/// The client to the cluster.
+/// Creates the API client for the selected cluster.
 pub fn client(global: &Global) -> Result<Client> {
     match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
         Some(link) => Client::from_link(link),
@@ -16,7 +17,7 @@ pub fn client(global: &Global) -> Result<Client> {
     }
 }
 
-/// The context that is meant, if one is. Flags come before variables, and a socket before a context.
+/// Returns the selected context, if any. Flags take precedence over environment variables, and a socket over a context.
 pub fn selected_context(global: &Global) -> Result<Option<Name>> {
     if global.context.is_some() || explicit_socket(global).is_some() { Ok(global.context.clone()) } else { contexts::current() }
 }
@@ -48,7 +49,7 @@ fn socket(global: &Global) -> Result<PathBuf> {
     }
 }
 
-/// The first server's socket of each sandbox.
+/// Returns the API socket of the first server of each sandbox.
 fn sandbox_sockets(base: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(base) else { return Vec::new() };
     let sockets = entries.flatten().map(|entry| entry.path().join("s1/run/roost/api.sock"));

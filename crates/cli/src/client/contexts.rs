@@ -1,6 +1,6 @@
-//! Saved contexts: one file with a link for each, and one that names the current context.
+//! Stores contexts: one file with the link of each context, and one file that names the current context.
 //!
-//! Every change renames or removes one file, so commands that run at once need no lock, and reading needs no writable folder.
+//! Every change renames or removes one file, so concurrent commands need no lock, and reading works in a read-only directory.
 
 use api::{Error, Name, Result, cluster::access::Link};
 use std::{
@@ -10,11 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The context that is always there: this server, or the sandbox on this machine.
+/// The built-in context, which means this server or the sandbox on this machine.
 pub const LOCAL: &str = "local";
-/// Names the context of one shell.
+/// The environment variable that overrides the current context.
 const CONTEXT_VARIABLE: &str = "ROOST_CONTEXT";
-/// No context has a dot in its name.
+/// The file that names the current context. It cannot clash with a context, because context names have no dot.
 const CURRENT_FILE: &str = ".current";
 
 fn path(file: &str) -> Result<PathBuf> {
@@ -33,7 +33,7 @@ fn read(file: &str) -> Result<Option<String>> {
     crate::input::text(&path).map(Some)
 }
 
-/// Only the owner can read the file, and it appears whole.
+/// Writes a file atomically, readable only by its owner.
 fn write(file: &str, line: &str) -> Result<()> {
     let (folder, path) = (path("")?, path(file)?);
     let written = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).and_then(|()| {
@@ -45,7 +45,7 @@ fn write(file: &str, line: &str) -> Result<()> {
     written.map_err(|error| io_error("write", &path, &error))
 }
 
-/// The names of all saved contexts, sorted.
+/// Returns the names of all saved contexts, sorted.
 pub fn names() -> Result<Vec<Name>> {
     let folder = path("")?;
     let mut names: Vec<Name> = match fs::read_dir(&folder) {
@@ -62,7 +62,7 @@ pub fn not_found_error(name: &Name) -> Error {
     Error::not_found(format!("no context {name}")).hint("see: roost context list")
 }
 
-/// The link of a context. The local one has none.
+/// Reads the link of a context. Returns `None` for the local context.
 pub fn link(name: &Name) -> Result<Option<Link>> {
     if name.as_str() == LOCAL {
         return Ok(None);
@@ -76,7 +76,7 @@ pub fn save(name: &Name, link: &Link) -> Result<()> {
     write(name.as_str(), &link.reveal())
 }
 
-/// Removes a context. If it was the current one, none is afterwards.
+/// Removes a context. If it was the current one, no context is current afterwards.
 pub fn remove(name: &Name) -> Result<()> {
     let is_current = read(CURRENT_FILE)?.is_some_and(|current| current.trim() == name.as_str());
     is_current.then_some(CURRENT_FILE).into_iter().chain([name.as_str()]).try_for_each(|file| {
@@ -85,7 +85,7 @@ pub fn remove(name: &Name) -> Result<()> {
     })
 }
 
-/// The context that the environment names, else the one that was chosen.
+/// Returns the context named by `ROOST_CONTEXT`, or else the one saved by [`set_current`].
 pub fn current() -> Result<Option<Name>> {
     let named = env::var(CONTEXT_VARIABLE).ok().filter(|name| !name.is_empty());
     let name = if named.is_some() { named } else { read(CURRENT_FILE)? };

@@ -1,5 +1,5 @@
-//! Logins at registries, where docker keeps them: in the file `config.json` of its folder, or with the helper program that is named there
-//! (docker's reference, "Credential stores").
+//! Reads and saves registry credentials where Docker stores them: in its `config.json`, or in the credential helper that this
+//! file names. See "Credential stores" in Docker's reference.
 
 use crate::output::message;
 use api::{Error, Result, image::registry::external, view::Login};
@@ -19,22 +19,23 @@ use std::{
     time::Duration,
 };
 
-/// What docker's own registry is called in that file, and by helpers.
+/// The key for Docker Hub in `config.json` and in credential helpers.
 const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
-/// A helper may ask a person for the key of its store, and gets so long.
+/// The timeout for a credential helper's output. It is long because the helper may prompt the user to unlock its store.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(60);
-/// A helper that has closed its answer has so long to end.
+/// How long a credential helper may take to exit after it has closed its standard output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most bytes of a helper's answer.
+/// The maximum size of a credential helper's output.
 const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
-/// Docker's configuration, whole: what is not ours in it stays.
+/// Docker's `config.json`. The whole file is loaded, so that saving it preserves the settings that Roost does not use.
 pub struct DockerConfig {
     path: PathBuf,
     fields: Map<String, Value>,
 }
 
-/// The login for the registry of an image. One that cannot be read is said, and nobody asks then.
+/// Returns the login for an image's registry. If the login cannot be read, prints a note and returns `None`, so that the request
+/// is anonymous.
 pub fn login_for_image(image: &str) -> Option<Login> {
     let registry = external::registry_of_image(image);
     DockerConfig::open().and_then(|kept| kept.find(registry)).unwrap_or_else(|error| {
@@ -44,7 +45,7 @@ pub fn login_for_image(image: &str) -> Option<Login> {
 }
 
 impl DockerConfig {
-    /// As it is now; empty when there is none.
+    /// Loads the file from `$DOCKER_CONFIG` or `~/.docker`. A missing file is treated as an empty configuration.
     pub fn open() -> Result<Self> {
         let own = env::var_os("DOCKER_CONFIG").filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let folder = own.or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".docker")));
@@ -64,13 +65,13 @@ impl DockerConfig {
         Ok(Self { path, fields })
     }
 
-    /// The program that keeps the secrets of a registry, if one does.
+    /// Returns the name of the credential helper for a registry, if one is configured.
     fn helper(&self, registry: &str) -> Option<&str> {
         let own = self.fields.get("credHelpers").and_then(|all| all.get(registry_key(registry)).or_else(|| all.get(registry)));
         own.or_else(|| self.fields.get("credsStore")).and_then(Value::as_str).filter(|name| !name.is_empty())
     }
 
-    /// The login at a registry.
+    /// Returns the saved login for a registry, from its credential helper or else from the file.
     pub fn find(&self, registry: &str) -> Result<Option<Login>> {
         if let Some(helper) = self.helper(registry) {
             return query_helper(helper, registry);
@@ -83,7 +84,7 @@ impl DockerConfig {
         entries.into_iter().find_map(|(_, entry)| parse_auth_entry(entry).map_err(unusable).transpose()).transpose()
     }
 
-    /// Keeps a login, and says where.
+    /// Saves a login. Returns a description of where it was saved: the credential helper or the file's path.
     pub fn save(&mut self, registry: &str, login: &Login) -> Result<String> {
         if let Some(helper) = self.helper(registry) {
             let secret = json!({ "ServerURL": registry_key(registry), "Username": login.user, "Secret": login.password });
@@ -95,14 +96,14 @@ impl DockerConfig {
             Some(Value::Object(auths)) => auths,
             _ => Map::new(),
         };
-        // The same registry may stand there by another of its names, with an older login.
+        // Remove older logins that are stored under another spelling of the same registry.
         auths.retain(|name, _| !is_same_registry(name, registry));
         auths.insert(registry_key(registry).to_owned(), json!({ "auth": auth }));
         self.fields.insert("auths".to_owned(), auths.into());
         self.write().map(|()| self.path.display().to_string())
     }
 
-    /// Forgets one. Says whether there was any.
+    /// Deletes the login for a registry. Returns whether one existed.
     pub fn remove(&mut self, registry: &str) -> Result<bool> {
         if let Some(helper) = self.helper(registry) {
             let known = query_helper(helper, registry)?.is_some();
@@ -117,7 +118,7 @@ impl DockerConfig {
         self.write().map(|()| true)
     }
 
-    /// Nobody else can read it, and it is there whole or as it was.
+    /// Replaces the file atomically. The new file is readable only by its owner.
     fn write(&self) -> Result<()> {
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let fresh = path.with_extension(format!("json.{}", std::process::id()));
@@ -139,7 +140,7 @@ fn login(user: &str, password: &str) -> Login {
     Login { user: user.to_owned(), password: password.to_owned() }
 }
 
-/// What a registry is called there.
+/// Returns the key under which Docker stores a registry's login.
 fn registry_key(registry: &str) -> &str {
     if registry == external::HUB { DOCKER_HUB_KEY } else { registry }
 }
@@ -148,8 +149,9 @@ fn is_same_registry(stored_key: &str, registry: &str) -> bool {
     external::canonical_name(stored_key).is_ok_and(|name| name == registry)
 }
 
-/// The login in one entry of `auths`, with Docker's precedence: `identitytoken`, `auth`, then `username` and `password`.
-/// The error completes a sentence about the entry, and quotes none of its values.
+/// Parses one entry of `auths`, with Docker's precedence: `identitytoken`, `auth`, then `username` and `password`.
+///
+/// The error text continues the sentence "the login for … in …", and never contains a value from the entry.
 fn parse_auth_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
     // Go matches JSON fields without regard to case, so Docker also reads `Username` and `identityToken`.
     let fields = || entry.as_object().into_iter().flatten();
@@ -162,11 +164,11 @@ fn parse_auth_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
         return Ok(Some(login(Login::IDENTITY_TOKEN_USER, token)));
     }
     if let Some(auth) = field("auth") {
-        // `base64` breaks long lines, and Docker's decoder skips the breaks.
+        // The `base64` command wraps long lines, and Docker's decoder ignores the line breaks.
         let decoded = STANDARD.decode(auth.replace(['\r', '\n'], "")).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let pair = decoded.as_deref().and_then(|text| text.split_once(':'));
         let (user, password) = pair.ok_or("has an auth field that is not user:password in base64")?;
-        // Docker fills with zeros.
+        // Docker may pad the password with NUL bytes.
         return Ok(Some(login(user, password.trim_end_matches('\0'))));
     }
     match (field("username"), field("password")) {
@@ -177,10 +179,10 @@ fn parse_auth_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
     }
 }
 
-/// What a helper says when it has none (its protocol's own words), on standard output.
+/// The text that a credential helper prints on standard output when it has no login. The helper protocol defines it.
 const NOT_FOUND_OUTPUT: &[u8] = b"credentials not found";
 
-/// A helper's answer.
+/// Fetches the login for a registry from a credential helper.
 fn query_helper(helper: &str, registry: &str) -> Result<Option<Login>> {
     let answer = run_helper(helper, "get", registry_key(registry))?;
     if !answer.status.success() && answer.stdout.starts_with(NOT_FOUND_OUTPUT) {
@@ -206,7 +208,7 @@ fn check_helper_status(helper: &str, answer: Output) -> Result<Vec<u8>> {
     Err(Error::failed(format!("docker-credential-{helper}: {}", String::from_utf8_lossy(&answer.stdout).trim())))
 }
 
-/// Secrets go through pipes only.
+/// Runs a credential helper and collects its output. Secrets are passed only through pipes, never as arguments.
 fn run_helper(helper: &str, verb: &str, input: &str) -> Result<Output> {
     let program = format!("docker-credential-{helper}");
     if !helper.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
@@ -221,7 +223,7 @@ fn run_helper(helper: &str, verb: &str, input: &str) -> Result<Output> {
         .spawn()
         .map_err(failed)?;
     if let Some(mut stdin) = child.stdin.take() {
-        // One that does not read has its reasons, and says them.
+        // Ignore write errors: a helper that exits without reading its input reports its own error.
         let _ = stdin.write_all(input.as_bytes());
     }
     let stdout = child.stdout.take().map(|out| read_helper_output(OwnedFd::from(out).into())).unwrap_or_else(|| Ok(Vec::new()));
@@ -232,7 +234,7 @@ fn run_helper(helper: &str, verb: &str, input: &str) -> Result<Output> {
     Ok(Output { status, stdout: stdout.map_err(failed)?, stderr: Vec::new() })
 }
 
-/// Waits for a helper that has nothing more to say, and ends one that stays.
+/// Waits for a helper to exit after its output has been read, and kills it after [`EXIT_TIMEOUT`].
 fn wait_or_kill(child: &mut Child) -> std::io::Result<ExitStatus> {
     let closed = base::env::instant();
     while closed.elapsed() < EXIT_TIMEOUT {
@@ -245,7 +247,7 @@ fn wait_or_kill(child: &mut Child) -> std::io::Result<ExitStatus> {
     child.wait()
 }
 
-/// All that a helper says, within limits.
+/// Reads a helper's output to the end. Fails after [`HELPER_TIMEOUT`], or if the output exceeds [`MAX_OUTPUT_BYTES`].
 fn read_helper_output(mut out: File) -> std::io::Result<Vec<u8>> {
     let (mut text, began) = (Vec::new(), base::env::instant());
     loop {

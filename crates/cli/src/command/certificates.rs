@@ -1,4 +1,4 @@
-//! Flags that give a site or a load balancer a certificate, and the list of certificates.
+//! `roost certificates`, and the flags that give a site or a load balancer a TLS certificate.
 
 use crate::{
     managed_service::{self, POLL_INTERVAL},
@@ -19,21 +19,21 @@ use wire::{
     client::Client,
 };
 
-/// Longest wait for a CA.
+/// The maximum time to wait for a CA to issue a certificate.
 const ISSUE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Args, Clone)]
 pub struct HttpsArgs {
-    /// File with the certificate and its intermediates in any order, and perhaps its key; or several files, as in site.crt,ca.crt
+    /// File with the certificate, its intermediates in any order, and optionally its key; or several files, as in site.crt,ca.crt
     #[arg(short, long, value_name = "FILE")]
     pub certificate: Option<String>,
-    /// File with the certificate's key. Default: the key in the certificate's file, else the one in use
+    /// File with the certificate's key (default: the key in the certificate file, or else the current key)
     #[arg(short, long, value_name = "FILE", requires = "certificate")]
     pub key: Option<String>,
-    /// Make a self-signed certificate, which browsers warn of
+    /// Create a self-signed certificate, which browsers warn about
     #[arg(short, long, conflicts_with = "certificate")]
     pub self_signed: bool,
-    /// Get and renew a certificate by ACME, with this e-mail address. You agree to the terms of the CA
+    /// Obtain and renew a certificate over ACME, with this e-mail address. This accepts the CA's terms
     #[arg(long, value_name = "EMAIL")]
     pub acme: Option<String>,
     #[command(flatten)]
@@ -42,28 +42,28 @@ pub struct HttpsArgs {
 
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct AcmeArgs {
-    /// The ACME directory. Default: Let's Encrypt
+    /// URL of the ACME directory (default: Let's Encrypt)
     #[arg(long, value_name = "URL")]
     pub acme_url: Option<String>,
-    /// File with the root that the directory's own HTTPS is verified with, for a private CA
+    /// For a private CA: file with the root certificate that verifies the ACME directory's HTTPS
     #[arg(long, value_name = "FILE")]
     pub acme_ca: Option<String>,
-    /// Prove the name by DNS: delegate _acme-challenge.HOST to the manager's server with an NS record
+    /// Use the DNS challenge; delegate _acme-challenge.HOST to the manager's server with an NS record
     #[arg(long)]
     pub acme_dns: bool,
     /// The key identifier of an external account binding, for a CA that requires one
     #[arg(long, value_name = "ID", requires = "acme_eab_key_file", allow_hyphen_values = true)]
     pub acme_eab_kid: Option<String>,
-    /// File with the HMAC key of that binding; - is standard input. The key is stored encrypted
+    /// File with the HMAC key of that binding, or - for standard input. The key is stored encrypted
     #[arg(long, value_name = "FILE", requires = "acme_eab_kid")]
     pub acme_eab_key_file: Option<String>,
-    /// The content of the key file. A change that conflicts is built again, and a pipe can be read only once.
+    /// The cached contents of the key file. A change is rebuilt after a conflict, but a pipe can be read only once.
     #[arg(skip)]
     eab_key: OnceLock<String>,
 }
 
 impl AcmeArgs {
-    /// How a certificate is ordered for this e-mail address; None without one.
+    /// Builds the ACME settings for this e-mail address. Returns `None` if there is no address and no other ACME flag.
     pub fn to_acme(&self, email: Option<&str>) -> Result<Option<Acme>> {
         let Some(email) = email else {
             return if *self == Self::default() {
@@ -108,7 +108,8 @@ fn read_eab_key(file: &str) -> Result<String> {
 }
 
 impl HttpsArgs {
-    /// The certificate that is brought along or made here. Without a key, the manager keeps the one that it has.
+    /// Returns the supplied certificate, or generates a self-signed one. If no key is supplied, the manager keeps its current
+    /// key.
     pub fn tls(&self, host: Option<&str>) -> Result<Option<Tls>> {
         let (certificates, key) = match &self.certificate {
             Some(certificate) => read_pair(certificate, self.key.as_deref().filter(|key| key != certificate))?,
@@ -118,13 +119,14 @@ impl HttpsArgs {
         Ok(Some(Tls { certificate: certificates.into(), key: key.map(managed_service::secret).unwrap_or_default() }))
     }
 
-    /// The CA that is to issue one.
+    /// Returns the ACME settings, if `--acme` was given.
     pub fn acme(&self) -> Result<Option<Acme>> {
         self.ca.to_acme(self.acme.as_deref())
     }
 }
 
-/// Reads certificates and their key. The manager checks the pair too, but cannot name the files, and an image may be built first.
+/// Reads certificates and their key, and checks that they match. The manager checks this too, but it cannot name the files in its
+/// error, and its check may come only after an image has been built.
 fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Option<String>)> {
     let (certificates, key) =
         site::split_certificates_and_key(&read_files(certificate)?, key_file.map(read_files).transpose()?.as_ref())?;
@@ -144,7 +146,7 @@ fn read_files(files: &str) -> Result<CertificateFile> {
     }
 }
 
-/// Gives a load balancer its next certificate, and its next key if the files have one.
+/// Stages the next certificate of a load balancer, and its next key if the files contain one.
 pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
     let (certificates, key) = site::split_certificates_and_key(&read_files(files)?, None)?;
     lb.next_certificate = Some(certificates.into());
@@ -152,12 +154,12 @@ pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
     Ok(())
 }
 
-/// The certificates and the private key in a file, as PEM.
+/// Reads the certificates and the private key in a file, and returns them as PEM.
 pub fn read_pem(file: &str) -> Result<String> {
     read_files(file)?.pem()
 }
 
-/// The certificates in a file as PEM, without a key that may be there too.
+/// Reads the certificates in a file and returns them as PEM, without any private key. Warns if the certificate has expired.
 pub fn read_certificates(file: &str) -> Result<String> {
     let chain = read_files(file)?.certificates()?;
     let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("the certificate in {file} is damaged")))?;
@@ -167,12 +169,12 @@ pub fn read_certificates(file: &str) -> Result<String> {
     Ok(chain)
 }
 
-/// Parses an argument that is a URL, whose host name may be an international one.
+/// Parses a URL argument, and converts an internationalised host name to ASCII.
 pub fn ascii_url(url: &str) -> Result<String> {
     Ok(site::ascii_url(url))
 }
 
-/// Waits until the CA has issued the certificate of a host name, or has refused to.
+/// Waits until the CA has issued the certificate for a host name. Fails if the CA refuses, or on timeout.
 pub async fn wait_until_issued(client: &Client, host: &str) -> Result<()> {
     message::note(&format!("  waiting for the certificate of {host}"));
     let begun = base::env::timer();
@@ -209,7 +211,7 @@ const COLUMNS: &[Column<CertificateView>] = &[
     column("MESSAGE", |row| or_dash(row.error.as_ref())),
 ];
 
-/// `roost certificates`.
+/// Runs `roost certificates`.
 pub async fn list(client: &Client, args: &CertificatesArgs) -> Result<()> {
     output::list(client.get::<Vec<CertificateView>>(path::CERTIFICATES).await?, COLUMNS, &args.list)
 }

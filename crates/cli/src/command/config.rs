@@ -1,4 +1,4 @@
-//! Configs: texts that containers are given as files.
+//! `roost config`: manages configs, which are text files that containers mount.
 
 use crate::{
     output::ListArgs,
@@ -16,12 +16,14 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Make a config of a file, or of standard input
+    /// Create a config from a file or from standard input
     ///
     /// Example: roost config add nginx nginx.conf
     #[command(alias = "create")]
     Add(ContentArgs),
-    /// Give a config another text. Containers that have it see the new one at once, and are told as their --on-change says
+    /// Replace the text of a config
+    ///
+    /// Containers that mount it see the new text immediately, and are notified according to their --on-change setting.
     ///
     /// Example: roost config set nginx nginx.conf
     #[command(alias = "update")]
@@ -35,7 +37,7 @@ pub enum Command {
     ///
     /// Example: roost config show nginx
     Show(ShowArgs),
-    /// List the versions of a config that are kept
+    /// List the stored versions of a config
     ///
     /// Example: roost config history nginx
     History(HistoryArgs),
@@ -43,7 +45,7 @@ pub enum Command {
     ///
     /// Example: roost config rollback nginx
     Rollback(RollbackArgs),
-    /// Delete configs that nothing uses
+    /// Delete configs that are not in use
     ///
     /// Example: roost config delete nginx
     #[command(visible_alias = "rm")]
@@ -60,7 +62,7 @@ fn read_config(args: &ContentArgs) -> Result<Config> {
     Ok(Config { text: text.into() })
 }
 
-/// Runs a config command.
+/// Runs a `roost config` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => {

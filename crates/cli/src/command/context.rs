@@ -1,4 +1,4 @@
-//! Contexts: clusters that this machine reaches over HTTPS with a token.
+//! `roost context`: manages contexts, which are saved connections to clusters (HTTPS addresses and a token).
 
 use super::login;
 use crate::{
@@ -29,15 +29,15 @@ pub enum ContextCommand {
     /// Example: roost context list
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Send commands to this context from now on; local is this machine
+    /// Set the context that later commands use; local means this machine
     ///
     /// Example: roost context use home
     Use(NameArgs),
-    /// Show which cluster answers, and your role in it
+    /// Show the cluster that commands go to, and your role in it
     ///
     /// Example: roost context show
     Show {
-        /// How to show it
+        /// Output format
         #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
@@ -54,19 +54,19 @@ pub enum ContextCommand {
 
 /// Add a cluster from its link
 ///
-/// An administrator makes the link: roost token create --role admin --link
+/// An administrator creates the link: roost token create --role admin --link
 ///
-/// The link is tried before it is saved. The first context becomes the current one. To replace a context, name it with --name.
+/// The link is tested before it is saved. The first context becomes the current one. To replace a context, name it with --name.
 ///
 /// Example: roost context add --name production
 #[derive(Args)]
 pub struct AddArgs {
-    /// The link; read from standard input when absent, which keeps it out of the shell's history
+    /// The link. Omit it to read it from standard input, which keeps it out of the shell's history
     link: Option<String>,
-    /// Name of the context; the cluster's name when absent
+    /// Name of the context (default: the cluster's name)
     #[arg(long)]
     name: Option<Name>,
-    /// Try this address before those of the link
+    /// Try this address before the addresses in the link
     #[arg(long = "address", value_name = "HOST[:PORT]")]
     addresses: Vec<ApiAddress>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub struct AddArgs {
 
 #[derive(Args)]
 pub struct NameArgs {
-    /// The context
+    /// Name of the context
     name: Name,
     #[command(flatten)]
     change: DryRunArgs,
@@ -103,7 +103,7 @@ const WHOAMI_COLUMNS: &[Column<Whoami>] = &[
     column("EXPIRES", |me| or_dash(me.token.as_ref().map(|token| token.expires))),
 ];
 
-/// Runs a context command.
+/// Runs a `roost context` subcommand.
 pub async fn run(global: &Global, command: ContextCommand) -> Result<u8> {
     let whoami = async || connect::client(global)?.get::<Whoami>(path::WHOAMI).await;
     match command {

@@ -1,4 +1,4 @@
-//! A container's own files: what it changed of its image's, and all of them as an archive.
+//! `roost diff` and `roost export`: list a container's changes to its image's files, and export its file system.
 
 use crate::output::{self, Format, archive};
 use api::{
@@ -14,19 +14,19 @@ use wire::client::Client;
 
 /// Show which files a container added (A), changed (C) and deleted (D)
 ///
-/// What is mounted in it is left out.
+/// Volumes and other mounts are not included.
 ///
 /// Example: roost diff web
 #[derive(Args)]
 pub struct DiffArgs {
-    /// [server:]name, or job/number
+    /// The container, as [server:]name or job/number
     pub target: String,
-    /// table or json
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// `roost diff`.
+/// Runs `roost diff`.
 pub async fn diff(client: &Client, args: DiffArgs) -> Result<()> {
     let target = format!("{}/{}/diff", path::CONTAINERS, path::segment(&args.target));
     let changes: Vec<FileChange> = client.get(&target).await?;
@@ -50,14 +50,14 @@ fn line(change: &FileChange) -> String {
 /// Example: roost export web -o web.tar
 #[derive(Args)]
 pub struct ExportArgs {
-    /// [server:]name, or job/number
+    /// The container, as [server:]name or job/number
     pub target: String,
-    /// The file; standard output when absent
+    /// The output file (default: standard output)
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
 
-/// `roost export`.
+/// Runs `roost export`.
 pub async fn export(client: &Client, args: ExportArgs) -> Result<()> {
     let target = format!("{}/{}/archive?path=/&own=true", path::CONTAINERS, path::segment(&args.target));
     let mut archive = SyncIoBridge::new(client.download(&target).await?);

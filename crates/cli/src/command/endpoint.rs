@@ -1,4 +1,4 @@
-//! Discovery endpoints.
+//! `roost endpoint`: manages discovery endpoints, which answer DNS and the Consul HTTP API.
 
 use crate::{
     output::{Column, ListArgs, column, message, or_dash},
@@ -26,37 +26,39 @@ pub enum Command {
     ///
     /// Example: roost endpoint show consul-10
     Show(ShowArgs),
-    /// Delete endpoints. What others know stays, and so does what was registered
+    /// Delete endpoints
+    ///
+    /// The other endpoints keep their data, and registered services stay registered.
     ///
     /// Example: roost endpoint delete consul-10
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// Add an endpoint: services are found there by DNS, and by Consul's HTTP API at port 8500
+/// Add a discovery endpoint, which answers DNS and Consul's HTTP API on port 8500
 ///
-/// With several endpoints, names are found as long as one of them is there.
+/// With several endpoints, names resolve as long as one of them is up.
 ///
 /// Example: roost endpoint add s1 10.0.4.10
 #[derive(Args)]
 pub struct AddArgs {
-    /// The server
+    /// The server to run the endpoint on
     pub server: Name,
     /// An address in that server's container subnet
     pub address: Ipv4Addr,
-    /// Its name; consul- and the last number of the address when absent
+    /// Name of the endpoint (default: consul- and the last octet of the address)
     #[arg(short, long)]
     pub name: Option<Name>,
-    /// consul: exchange services with a Consul that is there already, both ways
+    /// Source of the services; consul synchronises them in both directions with an existing Consul
     #[arg(long, value_enum, default_value = "roost")]
     pub engine: Engine,
-    /// With --engine consul: one of its agents, as http://192.0.2.7:8500
+    /// With --engine consul: the URL of a Consul agent, such as http://192.0.2.7:8500
     #[arg(long, value_name = "URL", required_if_eq("engine", "consul"))]
     pub agent: Option<String>,
-    /// The secret that holds the ACL token for that agent
+    /// The secret that holds the ACL token for the Consul agent
     #[arg(long, value_name = "SECRET")]
     pub token_secret: Option<Name>,
-    /// For an https:// agent: the certificate of its authority, as PEM
+    /// For an https:// agent: its CA certificate, as PEM
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<String>,
     /// For an https:// agent: the name in its certificate, if that is not the host of the URL
@@ -69,12 +71,12 @@ pub struct AddArgs {
     pub change: DryRunArgs,
 }
 
-/// Who knows the services.
+/// The source of an endpoint's services.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
-    /// This cluster
+    /// Only this cluster's services
     Roost,
-    /// This cluster and a Consul, each those of the other
+    /// The services of this cluster and of an existing Consul, synchronised in both directions
     Consul,
 }
 
@@ -93,7 +95,7 @@ const COLUMNS: &[Column<RecordView>] = &[
     column("MESSAGE", |view| or_dash(view.runs.first().and_then(|own| own.message.as_ref()))),
 ];
 
-/// Runs a command about endpoints.
+/// Runs a `roost endpoint` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
@@ -103,7 +105,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// `consul-10` at 10.0.4.10, and a number behind that if somebody has the name.
+/// Returns the default name of an endpoint, such as `consul-10` for 10.0.4.10. Appends a number if a container already has that
+/// name.
 async fn default_name(client: &Client, address: Ipv4Addr) -> Result<Name> {
     let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let first = format!("consul-{}", address.octets()[3]);
@@ -112,7 +115,7 @@ async fn default_name(client: &Client, address: Ipv4Addr) -> Result<Name> {
     Name::parse("endpoint", &free.unwrap_or(first))
 }
 
-/// Reads certificates. A distribution's whole bundle has about 200 KiB.
+/// Reads a file of CA certificates. The size limit leaves space for a distribution's whole bundle, which is about 200 KiB.
 fn read_ca_file(file: &str) -> Result<String> {
     const MAX_BYTES: usize = 512 << 10;
     match crate::input::text(file)? {

@@ -1,4 +1,4 @@
-//! `events` and `why`.
+//! `roost events` lists the cluster's events, and `roost why` explains the state of an object.
 
 use crate::{
     docker::filter,
@@ -16,19 +16,19 @@ use wire::client::Client;
 /// Example: roost events -f
 #[derive(Args)]
 pub struct EventsArgs {
-    /// Go on with new events
+    /// Keep printing new events
     #[arg(short, long)]
     pub follow: bool,
-    /// Only those since then: 10m, 2026-01-31T08:00:00Z
+    /// Show only events since this time, such as 10m or 2026-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
     pub since: Option<TimeArg>,
-    /// Only those before this, written alike
+    /// Show only events up to this time, in the same format as --since
     #[arg(long, value_name = "TIME")]
     pub until: Option<TimeArg>,
-    /// Only those of a kind, or of one thing: type=container, container=web
+    /// Show only events of one kind or object, such as type=container or container=web
     #[arg(long, value_name = "KIND=NAME")]
     pub filter: Vec<PairArg>,
-    /// table or json
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: Format,
 }
@@ -42,9 +42,9 @@ pub struct EventsArgs {
 /// Example: roost why web/7
 #[derive(Args)]
 pub struct WhyArgs {
-    /// Its name
+    /// Name of the container, job, server or managed service, or a URL
     pub what: String,
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
@@ -58,7 +58,7 @@ fn print_event(event: &Event, format: Format) -> Result<()> {
 }
 
 impl EventsArgs {
-    /// Does an event pass the filters and the times?
+    /// Whether an event passes the filters and lies in the time range.
     fn matches(&self, event: &Event) -> bool {
         let within = self.since.is_none_or(|since| event.at >= since.0) && self.until.is_none_or(|until| event.at <= until.0);
         let holds = |PairArg(key, value): &PairArg| match key.as_str() {
@@ -69,7 +69,7 @@ impl EventsArgs {
     }
 }
 
-/// Kinds of things beside nouns, and what says their kind.
+/// The filter keys other than resource kinds: `type`, and the built-in kinds of objects.
 const FILTER_KEYS: [&str; 6] = ["type", "cluster", "server", "job", "container", "image"];
 
 fn check_filters(filters: &[PairArg]) -> Result<()> {
@@ -81,10 +81,10 @@ fn check_filters(filters: &[PairArg]) -> Result<()> {
     })
 }
 
-/// `roost events`.
+/// Runs `roost events`.
 pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
     check_filters(&args.filter)?;
-    // What is to come before a time that is over has come.
+    // If `--until` is in the past, no more matching events can occur, so there is nothing to follow.
     let left = args.until.map(|TimeArg(until)| Duration::from_millis(until.0.saturating_sub(base::env::now_millis())));
     if !args.follow || left.is_some_and(|left| left.is_zero()) {
         let events: Vec<Event> = client.get(path::EVENTS).await?;
@@ -106,7 +106,7 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
     }
 }
 
-/// `roost why`.
+/// Runs `roost why`.
 pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
     let chain = if args.what.contains('.') {
         Some(request_chain::trace_url(client, &args.what).await?)
@@ -116,7 +116,7 @@ pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
     let explained = || async { client.get::<Explanation>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
     let Some(chain) = chain else { return print_explanation(explained().await?, &args).map(|()| 0) };
     request_chain::print(&chain, args.output)?;
-    // The container of its name knows more about itself.
+    // If the service's own container is down, also explain the container, which gives more detail.
     let is_down = chain
         .links_of_kind(api::network::request_chain::Part::Container)
         .any(|link| link.name == args.what && link.fault.is_some());

@@ -1,4 +1,4 @@
-//! `exec` and `attach`.
+//! `roost exec` and `roost attach`, and the helpers with which other commands run a program in a container.
 
 use crate::{
     output::message,
@@ -25,19 +25,19 @@ use wire::client::Client;
 /// Example: roost exec -it c1 -- /bin/sh
 #[derive(Args)]
 pub struct ExecArgs {
-    /// Come back once it runs, and throw its output away
+    /// Run the command in the background, and discard its output
     #[arg(short, long)]
     pub detach: bool,
     /// Keep standard input open
     #[arg(short, long)]
     pub interactive: bool,
-    /// With a terminal of its own, which is this one
+    /// Allocate a pseudo-terminal, and connect it to this terminal
     #[arg(short, long)]
     pub tty: bool,
-    /// Set an environment variable; without a value, to what it is here
+    /// Set an environment variable; without a value, the local value is used
     #[arg(short, long = "env", value_name = "KEY[=VALUE]")]
     pub env: Vec<String>,
-    /// Set the environment variables in a file, a line each
+    /// Read environment variables from a file, one per line
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<PathBuf>,
     /// User to run as
@@ -46,16 +46,17 @@ pub struct ExecArgs {
     /// Directory to run in
     #[arg(short, long)]
     pub workdir: Option<String>,
-    /// With every right that root of the server has, whatever the container has
+    /// Run with all privileges of the server's root user, regardless of the container's own
     #[arg(long)]
     pub privileged: bool,
-    /// Which container of a pod of several. Default: its first
+    /// The container, in a pod that has several (default: the first)
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<Name>,
-    /// Keys that leave it and let it run on, as in ctrl-p,ctrl-q; without this it ends with you
+    /// Key sequence that detaches and leaves the command running, such as ctrl-p,ctrl-q. Without it, the command ends when you
+    /// disconnect
     #[arg(long, value_name = "KEYS")]
     pub detach_keys: Option<DetachKeys>,
-    /// [server:]name, or job/number
+    /// The container, as [server:]name or job/number
     pub target: String,
     /// Program and arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -64,25 +65,25 @@ pub struct ExecArgs {
 
 /// Connect this terminal to a container's input and output
 ///
-/// With a terminal (run -t), every key goes to the program, Ctrl-C as well; Ctrl-P Ctrl-Q detaches and leaves it running. Without one,
-/// Ctrl-C only ends the watching. The program's exit code is passed through.
+/// If the container has a terminal (run -t), every key goes to it, including Ctrl-C; Ctrl-P Ctrl-Q detaches and leaves it
+/// running. Without a terminal, Ctrl-C only detaches. The container's exit code is passed through.
 ///
 /// Example: roost attach web/1
 ///
 /// Example: roost attach --no-stdin s2:c1
 #[derive(Args)]
 pub struct AttachArgs {
-    /// [server:]name, or job/number
+    /// The container, as [server:]name or job/number
     pub target: String,
-    /// Only watch: nothing that is typed goes to the program
+    /// Show the output only, and send no input
     #[arg(long)]
     pub no_stdin: bool,
-    /// Keys that detach from it, instead of ctrl-p,ctrl-q
+    /// Key sequence for detaching (default: ctrl-p,ctrl-q)
     #[arg(long, value_name = "KEYS")]
     pub detach_keys: Option<DetachKeys>,
 }
 
-/// `roost exec`.
+/// Runs `roost exec`.
 pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     let (input, terminal) = (args.interactive && !args.detach, args.tty && !args.detach);
     if terminal && input {
@@ -104,7 +105,7 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     let stream = client.upgrade(&action_path(&args.target, "exec"), &request).await?;
     let outcome = Session::new(stream).run(manner).await?;
     Ok(match outcome {
-        // The command is ended with us.
+        // A signal ended this process, and the remote command ends with it.
         Outcome::Interrupted(signal) => u8::try_from(128 + signal).unwrap_or(1),
         Outcome::Detached => {
             message::note(&format!("left the command, which runs on in {}", args.target));
@@ -114,7 +115,8 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     })
 }
 
-/// Runs a command with this standard input, and with this terminal if there is one.
+/// Runs a command in a container, connected to this process's standard streams and to its terminal if it has one. Returns the
+/// exit code.
 pub async fn exec_interactive(client: &Client, container: &Name, command: Vec<String>) -> Result<u8> {
     let manner =
         SessionOptions { input: true, closes_stdin: true, terminal: terminal::is_interactive(), ..SessionOptions::default() };
@@ -124,13 +126,13 @@ pub async fn exec_interactive(client: &Client, container: &Name, command: Vec<St
     Ok(session::report_outcome(&Session::new(stream).run(manner).await?, container.as_str()))
 }
 
-/// Starts a command whose input and output a program takes care of.
+/// Starts a command in a container, and returns the raw stream so that the caller handles its input and output.
 pub async fn open_exec_stream(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
     let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(container.clone(), command) };
     client.upgrade(&action_path(container.as_str(), "exec"), &request).await
 }
 
-/// `roost attach`.
+/// Runs `roost attach`.
 pub async fn attach(client: &Client, args: AttachArgs) -> Result<u8> {
     let stream = client.upgrade(&action_path(&args.target, "attach"), &AttachRequest::default()).await?;
     let (conversation, opened) = Session::from_attach(stream).await?;

@@ -1,4 +1,4 @@
-//! One marked block in this machine's hosts file. Everything outside the block stays byte for byte.
+//! `roost hosts`: edits one marked block in this machine's hosts file. Everything outside the block is preserved byte for byte.
 
 use super::site::split_url;
 use crate::{client::change::print_planned_action, parser::flags::DryRunArgs};
@@ -23,12 +23,12 @@ pub enum Command {
     Add {
         /// The host name
         url: String,
-        /// The address
+        /// The IP address that the host name resolves to
         ip: IpAddr,
         #[command(flatten)]
         file: FileArgs,
     },
-    /// Remove a host name that was added this way
+    /// Remove a host name that was added with `hosts add`
     ///
     /// Example: roost hosts delete myminio.org
     #[command(visible_alias = "rm")]
@@ -49,7 +49,7 @@ pub struct FileArgs {
     change: DryRunArgs,
 }
 
-/// Runs a command about the hosts file.
+/// Runs a `roost hosts` subcommand.
 pub fn run(command: Command) -> Result<u8> {
     let (host, address, FileArgs { file, change }) = match command {
         Command::Add { url, ip, file } => (split_url(&url).0, Some(ip), file),
@@ -69,8 +69,8 @@ pub fn run(command: Command) -> Result<u8> {
     }
 }
 
-/// The file with this entry, or without one for the host. A new block goes to the top: the first entry of a name counts, and the last
-/// line may have no end.
+/// Returns the hosts file with the entry for `host` set to `address`, or removed if that is `None`. A new block goes at the top,
+/// because the first entry for a name wins and the last line may lack a newline.
 fn edit_block(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8>> {
     let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
     let find = |mark: &str| lines.iter().position(|line| line.trim_ascii() == mark.as_bytes());

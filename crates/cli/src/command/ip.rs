@@ -1,4 +1,4 @@
-//! Addresses of containers.
+//! `roost ip`: gives a container a static IP address.
 
 use super::lifecycle::{self, Action, PowerArgs};
 use crate::{
@@ -18,28 +18,29 @@ pub enum IpCommand {
     Set(SetArgs),
 }
 
-/// Give a container a static address. It keeps its files and its server
+/// Give a container a static IP address
 ///
-/// A running container is restarted when its first address changes, because its programs and its /etc/hosts know the old one.
+/// The container keeps its files and its server. A running container is restarted if its primary address changes, because its
+/// processes and its /etc/hosts still use the old one.
 ///
 /// Example: roost ip set web 10.0.1.50
 #[derive(Args)]
 pub struct SetArgs {
-    /// [server:]name
+    /// The container, as [server:]name
     pub container: String,
-    /// The IPv4 address; in a network with IPv6, the IPv6 address follows from it
+    /// The IPv4 address; in a network with IPv6, the IPv6 address is derived from it
     pub address: Ipv4Addr,
-    /// In this network; the one that has the address when absent
+    /// The network (default: the one whose subnet contains the address)
     #[arg(long)]
     pub network: Option<Name>,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
 
-/// Runs a command about addresses.
+/// Runs `roost ip set`.
 pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8> {
     let one = format!("{}/{}", path::CONTAINERS, path::segment(&args.container));
-    // What is wrong with the name is said by the change.
+    // Defer a lookup error: the change request below reports an invalid name itself.
     let before = client.get::<ContainerView>(&one).await;
     let body = json!({ "address": args.address, "network": args.network });
     let code = apply_change(client, Route::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
@@ -58,7 +59,8 @@ pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8>
     lifecycle::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Action::Restart).await
 }
 
-/// Whether the planner has assigned the address. A container without a place gets it when it is placed.
+/// Reports whether the planner has assigned the address. An unplaced container counts as done, because it gets the address when
+/// it is placed.
 fn address_status(view: &ContainerView, address: Ipv4Addr) -> WaitState {
     let has = view.address == Some(address) || view.leases.iter().any(|lease| lease.address == address);
     if has || view.id.is_none() { WaitState::Reached } else { lifecycle::in_progress("assigning the address") }

@@ -1,4 +1,4 @@
-//! The verbs of a container's life, once it is made.
+//! Lifecycle commands for existing containers: `stop`, `restart`, `freeze`, `unfreeze`, `kill`, `rm` and `rename`.
 
 use crate::{
     client::change::{Route, apply_change, print_planned_action, send_dry_run},
@@ -23,7 +23,7 @@ use wire::client::Client;
 /// Example: roost freeze s2:c1 c2
 #[derive(Args)]
 pub struct PowerArgs {
-    /// [server:]name
+    /// The containers, as [server:]name
     #[arg(required = true)]
     pub targets: Vec<String>,
     #[command(flatten)]
@@ -55,21 +55,21 @@ pub struct RestartArgs {
 /// Example: roost stop -t 30 s2:c1 c2
 #[derive(Args)]
 pub struct StopArgs {
-    /// [server:]name
+    /// The containers, as [server:]name
     #[arg(required = true)]
     pub targets: Vec<String>,
-    /// Time it may take until it is killed; its own when absent
+    /// Time to wait before killing the container (default: its stop timeout)
     #[arg(short = 't', long, value_name = "DURATION")]
     pub time: Option<Span>,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
 
-/// What `power` does.
+/// A change to a container's run state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     Start,
-    /// Start, without waiting for checks: somebody wants to see the output.
+    /// Like `Start`, but does not wait for health checks, because the user wants to see the output.
     StartAttached,
     Stop,
     Restart,
@@ -88,8 +88,9 @@ impl Action {
         }
     }
 
-    /// Has the order come true, for a container that was like `before`? A container that stays in another state has ended, or somebody has
-    /// given it another order. Its server may only be slow: that is known when it has said nothing more for a moment.
+    /// Returns the status of the action for a container whose state was `before`. A container that stays in another state has
+    /// exited or received another command. Its server may just be slow, so this counts as a failure only after a short time
+    /// without updates.
     fn evaluate(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self.expected_state_status(before, view) {
             WaitState::Pending { .. } if matches!(view.phase, Some(Phase::Running | Phase::Frozen | Phase::Exited)) => {
@@ -103,7 +104,7 @@ impl Action {
     fn expected_state_status(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self {
             _ if view.is_server_lost() => progress::server_unreachable(view),
-            // What its server said before it was told to start says nothing of this run.
+            // A report from before the start request describes the previous run, so keep waiting.
             Self::Start | Self::StartAttached if view.phase == Some(Phase::Exited) && view.started == before.started => {
                 in_progress("starting")
             }
@@ -114,17 +115,17 @@ impl Action {
             }
             Self::Unfreeze => progress::running_ignoring_health(view),
             Self::Restart if view.started == before.started && before.started.is_some() => in_progress("restarting"),
-            // It was held still as soon as it had started.
+            // The container was frozen right after it started.
             Self::Start | Self::StartAttached | Self::Restart
                 if view.phase == Some(Phase::Frozen) && view.started != before.started =>
             {
                 WaitState::Reached
             }
-            // A program may be quick: it was started all the same.
+            // A program that exits immediately still counts as started.
             Self::Start | Self::StartAttached | Self::Restart => progress::started_state(view),
             Self::Stop => progress::stopped_state(view),
             Self::Freeze if view.phase == Some(Phase::Frozen) => WaitState::Reached,
-            // It ended while it was asked for.
+            // The container exited while the freeze was pending.
             Self::Freeze if matches!(view.phase, Some(Phase::Exited | Phase::Failed)) => {
                 let error = Error::conflict(format!("container {} does not run", view.name));
                 WaitState::Failed(error.hint(format!("start it: roost start {}", view.name)))
@@ -134,30 +135,31 @@ impl Action {
     }
 }
 
-/// Where one of them is, as requests name it.
+/// Returns the API path of a container.
 fn container_path(target: &str) -> String {
     format!("{}/{}", path::CONTAINERS, path::segment(target))
 }
 
-/// `roost stop` and `roost restart`.
+/// Runs `roost stop` or `roost restart`.
 pub async fn stop(client: &Client, args: StopArgs, verb: Action) -> Result<u8> {
     let query = args.time.map(|time| format!("?grace={}", time.0)).unwrap_or_default();
     apply_action(client, &BatchAction { targets: &args.targets, verb, query: &query }, &args.change).await
 }
 
-/// `roost start`, `freeze` and `unfreeze`.
+/// Runs `roost start`, `roost freeze` or `roost unfreeze`.
 pub async fn power(client: &Client, args: PowerArgs, verb: Action) -> Result<u8> {
     apply_action(client, &BatchAction { targets: &args.targets, verb, query: "" }, &args.change).await
 }
 
-/// What some containers are told.
+/// An action to apply to several containers.
 struct BatchAction<'a> {
     targets: &'a [String],
     verb: Action,
     query: &'a str,
 }
 
-/// All are told before the first is waited for, so that they take no longer than the slowest.
+/// Applies an action to several containers. Sends all requests before waiting for any, so the total time is that of the slowest
+/// container.
 async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeArgs) -> Result<u8> {
     let BatchAction { targets, verb, query } = *order;
     let (mut all, mut told) = (Batch::default(), Vec::new());
@@ -187,14 +189,15 @@ async fn apply_action(client: &Client, order: &BatchAction<'_>, change: &ChangeA
     Ok(all.exit_code())
 }
 
-/// Asks for it; the container as it was, unless there is nothing to wait for.
+/// Sends the action for one container. Returns the container's previous state, or `None` if nothing changed and there is nothing
+/// to wait for.
 async fn send_action(client: &Client, target: &str, order: &str) -> Result<Option<ContainerView>> {
     let before: ContainerView = client.get(&container_path(target)).await?;
     let changed: ChangeSummary = client.send(Method::POST, order, &()).await?;
     Ok(Some(before).filter(|_| !changed.unchanged))
 }
 
-/// Not true yet, for this reason.
+/// Returns an in-progress status with `word` as its label.
 pub(super) fn in_progress(word: &str) -> WaitState {
     WaitState::Pending { done: 0, total: 1, message: word.to_owned() }
 }
@@ -204,10 +207,10 @@ pub(super) fn in_progress(word: &str) -> WaitState {
 /// Example: roost kill -s TERM web/3
 #[derive(Args)]
 pub struct KillArgs {
-    /// [server:]name, or job/number
+    /// The containers, as [server:]name or job/number
     #[arg(required = true)]
     pub targets: Vec<String>,
-    /// By name or number: TERM, SIGTERM, 15; SIGKILL when absent
+    /// Signal name or number, such as TERM, SIGTERM or 15 (default: SIGKILL)
     #[arg(short, long, value_name = "SIGNAL", default_value = "KILL", value_parser = parse_signal, hide_default_value = true)]
     pub signal: i32,
     #[command(flatten)]
@@ -218,7 +221,7 @@ fn parse_signal(text: &str) -> std::result::Result<i32, String> {
     base::signals::number(text).ok_or_else(|| format!("{text:?} is not a signal: use a name, as in SIGTERM, or 1 to 64"))
 }
 
-/// `roost kill`.
+/// Runs `roost kill`.
 pub async fn kill(client: &Client, args: KillArgs) -> Result<u8> {
     let mut all = Batch::default();
     for target in &args.targets {
@@ -235,7 +238,7 @@ async fn kill_one(client: &Client, target: &str, args: &KillArgs) -> Result<u8> 
     let before = if args.signal == SIGKILL { client.get::<ContainerView>(&container_path(target)).await.ok() } else { None };
     client.send::<(), ()>(Method::POST, &format!("{}/kill?signal={}", container_path(target), args.signal), &()).await?;
     let Some(pid) = before.and_then(|view| view.pid) else { return Ok(0) };
-    // The next command may rely on it: `roost kill c1 && roost rm c1`.
+    // Wait for the exit, because the next command may rely on it: `roost kill c1 && roost rm c1`.
     let ended = |view: &ContainerView| {
         if view.pid == Some(pid) { in_progress("ending") } else { WaitState::Reached }
     };
@@ -246,9 +249,8 @@ async fn kill_one(client: &Client, target: &str, args: &KillArgs) -> Result<u8> 
     }
 }
 
-/// The signal that nothing survives.
 const SIGKILL: i32 = 9;
-/// Longest wait for what was killed to be seen ended.
+/// The maximum time to wait for a killed container to be reported as exited.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Remove containers and their files
@@ -256,13 +258,13 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Example: roost rm -f c1
 #[derive(Args)]
 pub struct RemoveArgs {
-    /// [server:]name
+    /// The containers, as [server:]name
     #[arg(required = true)]
     pub targets: Vec<String>,
-    /// Also when it runs
+    /// Remove the container even if it is running
     #[arg(short, long)]
     pub force: bool,
-    /// With its volumes that have no name, which go with it anyway
+    /// Accepted for Docker compatibility; anonymous volumes are always removed with the container
     #[arg(short, long)]
     pub volumes: bool,
     #[command(flatten)]
@@ -271,7 +273,7 @@ pub struct RemoveArgs {
     pub unneeded: IgnoredFlags<RmFlagSet>,
 }
 
-/// `roost rm`. As with `stop`, all are told first.
+/// Runs `roost rm`. Like `stop`, it sends all requests before waiting for any.
 pub async fn remove(client: &Client, args: RemoveArgs) -> Result<u8> {
     args.unneeded.report()?;
     let (mut all, mut told) = (Batch::default(), Vec::new());
@@ -286,7 +288,7 @@ pub async fn remove(client: &Client, args: RemoveArgs) -> Result<u8> {
             client.send::<(), ChangeSummary>(Method::DELETE, &order, &()).await.inspect(message::warnings).map(|_| view)
         };
         match asked.await {
-            // It is as wished, which scripts that begin anew rely on.
+            // With --force, a missing container is not an error. Scripts that clean up before they start rely on this.
             Err(error) if args.force && error.kind == Kind::NotFound => message::note(&error.message),
             asked => told.extend(all.record(asked)?),
         }
@@ -301,7 +303,7 @@ pub async fn remove(client: &Client, args: RemoveArgs) -> Result<u8> {
     Ok(all.exit_code())
 }
 
-/// Waits until a container that is being removed is no more, and its name free.
+/// Waits until a container has been removed and its name is free.
 pub async fn wait_until_removed(client: &Client, view: &ContainerView, timeout: std::time::Duration) -> Result<()> {
     let judge = |all: &Vec<ContainerView>| {
         if all.iter().any(|other| other.id == view.id && view.id.is_some()) {
@@ -319,7 +321,7 @@ pub async fn wait_until_removed(client: &Client, view: &ContainerView, timeout: 
 /// Example: roost rename c1 db
 #[derive(Args)]
 pub struct RenameArgs {
-    /// [server:]name
+    /// The container, as [server:]name
     pub from: String,
     /// New name
     pub to: Name,
@@ -327,7 +329,7 @@ pub struct RenameArgs {
     pub change: DryRunArgs,
 }
 
-/// `roost rename`.
+/// Runs `roost rename`.
 pub async fn rename(client: &Client, args: RenameArgs) -> Result<u8> {
     let path = format!("{}/{}/rename", path::CONTAINERS, path::segment(&args.from));
     apply_change(client, Route::post(&path), &serde_json::json!({"to": args.to}), args.change.dry_run).await

@@ -1,4 +1,4 @@
-//! `login` and `logout`: who asks registries elsewhere.
+//! `roost login` and `roost logout`: save and delete the credentials for external registries.
 
 use super::image;
 use crate::{
@@ -19,23 +19,23 @@ use wire::client::Client;
 
 /// Log in to a registry for later pulls, pushes and builds
 ///
-/// The login is checked first, and then kept and found where docker keeps it.
+/// The login is checked, and then saved in the same place as Docker's logins.
 ///
 /// Example: roost login registry.example -u me
 #[derive(Args)]
 pub struct LoginArgs {
-    /// The registry; Docker Hub when absent
+    /// The registry (default: Docker Hub)
     pub registry: Option<String>,
-    /// User at the registry; asked for when absent
+    /// User name at the registry (default: prompt for it)
     #[arg(short, long, value_name = "NAME")]
     pub username: Option<String>,
-    /// Password or access token; asked for when absent
+    /// Password or access token (default: prompt for it)
     #[arg(short, long, conflicts_with = "password_stdin")]
     pub password: Option<String>,
-    /// Read it from standard input
+    /// Read the password from standard input
     #[arg(long, requires = "username")]
     pub password_stdin: bool,
-    /// Do not verify the registry's certificate, and use plain HTTP if it does not speak TLS
+    /// Do not verify the registry's certificate, and use plain HTTP if it does not support TLS
     #[arg(long)]
     pub insecure: bool,
 }
@@ -45,11 +45,11 @@ pub struct LoginArgs {
 /// Example: roost logout registry.example
 #[derive(Args)]
 pub struct LogoutArgs {
-    /// The registry; Docker Hub when absent
+    /// The registry (default: Docker Hub)
     pub registry: Option<String>,
 }
 
-/// `roost login`.
+/// Runs `roost login`.
 pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
     let registry = external::canonical_name(args.registry.as_deref().unwrap_or(HUB))?.to_owned();
     let mut kept = DockerConfig::open()?;
@@ -58,7 +58,7 @@ pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
     client.send::<_, ()>(Method::POST, &format!("{}/login", path::REGISTRY), &request).await?;
     let place = kept.save(&registry, &request.login)?;
     message::note(&format!("kept in {place}"));
-    // Scripts look for these words.
+    // Scripts match on Docker's exact wording.
     output::print("Login Succeeded\n")
 }
 
@@ -81,7 +81,7 @@ async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
     if user.is_empty() || password.is_empty() { Err(missing()) } else { Ok(Login { user, password }) }
 }
 
-/// A line that is typed, perhaps without being shown.
+/// Prints `question` and reads one line from standard input. With `hidden`, the input is not echoed.
 pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
     let mut interrupt = Interrupt::listen()?;
     let unseen = hidden.then(terminal::ModeGuard::no_echo).flatten();
@@ -104,7 +104,7 @@ pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
     line.map(|line| line.trim_end_matches(['\r', '\n']).to_owned()).map_err(unheard)
 }
 
-/// `roost logout`.
+/// Runs `roost logout`.
 pub fn logout(args: &LogoutArgs) -> Result<()> {
     let registry = external::canonical_name(args.registry.as_deref().unwrap_or(HUB))?;
     if DockerConfig::open()?.remove(registry)? {

@@ -1,4 +1,4 @@
-//! `ls`, `version`, `metrics`.
+//! `roost ls`, which lists containers, and the small commands `roost version` and `roost metrics`.
 
 use crate::output::{self, Column, Format, ListArgs, column, go_template::Template, or_dash, wide};
 use api::{
@@ -20,49 +20,49 @@ use wire::client::Client;
 /// Example: roost ls, roost ls s2:, roost ls --filter state=running
 #[derive(Args)]
 pub struct LsArgs {
-    /// Only those on this server, written with a colon: s2:
+    /// List only the containers on this server, written with a colon: s2:
     pub server: Option<String>,
-    /// All are listed anyway
+    /// Has no effect, because all containers are always listed
     #[arg(short, long, hide = true)]
     pub all: bool,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// A single thing with a format.
+/// The output format flag of a command that prints a single object.
 #[derive(Args)]
 pub struct FormatArgs {
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// A row of `ls`: the container, and its use of resources when its server says.
+/// A row of `ls`: a container, and its resource usage if its server has reported any.
 #[derive(Serialize)]
 pub struct Row {
-    /// How it stands.
     #[serde(flatten)]
     pub container: ContainerView,
     memory: Option<Bytes>,
     cpu_seconds: Option<f64>,
-    /// What it has on disk, when that was asked for.
+    /// The container's disk usage. Set only if it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<DiskUsage>,
     #[serde(skip)]
     now: Timestamp,
 }
 
-/// What a container has on disk.
+/// The disk usage of a container.
 #[derive(Clone, Copy, Serialize)]
 pub struct DiskUsage {
-    /// Files of its own.
+    /// The size of the files that the container has written.
     pub written: Bytes,
-    /// Its image's.
+    /// The size of the container's image.
     pub image: Bytes,
 }
 
 impl DiskUsage {
-    /// Weighs a container. None: it has no place yet, or is gone meanwhile.
+    /// Measures a container's disk usage. Returns `None` if the container is not placed yet, has been removed, or its server is
+    /// unreachable.
     pub async fn measure(client: &Client, view: &ContainerView, images: &[ImageRecord]) -> Result<Option<Self>> {
         let target = format!("{}/{}/size", path::CONTAINERS, path::segment(&view.name));
         let image = images.iter().find(|image| Some(&image.digest) == view.digest.as_ref()).map(|image| image.size);
@@ -75,13 +75,13 @@ impl DiskUsage {
 }
 
 impl std::fmt::Display for DiskUsage {
-    /// As docker has it.
+    /// Formats the size like `docker ps --size`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} (virtual {})", self.written, Bytes(self.written.0 + self.image.0))
     }
 }
 
-/// Only what runs is healthy or not.
+/// Returns the STATE column, with the exit code if the container exited with an error.
 fn state(row: &Row) -> String {
     match row.container.exit_code.filter(|code| *code != 0 && row.container.state == InstanceState::Exited) {
         Some(code) => format!("{} ({code})", row.container.state),
@@ -106,7 +106,7 @@ fn kind(kind: ContainerKind) -> &'static str {
     }
 }
 
-/// Average share of one core since the start.
+/// Returns the CPU column: the average usage since the container started, as a percentage of one core.
 fn cpu(row: &Row) -> String {
     let up = row.container.started.map(|started| row.now.since(started).0);
     match (row.cpu_seconds, up) {
@@ -130,7 +130,7 @@ fn ports(row: &Row) -> String {
     if all.is_empty() { "-".to_owned() } else { all.join(",") }
 }
 
-/// Columns of `ls` and `ps`.
+/// The columns of `ls` and `ps`.
 pub const COLUMNS: &[Column<Row>] = &[
     column("NAME", |row| row.container.name.clone()),
     column("KIND", |row| kind(row.container.kind).to_owned()),
@@ -151,7 +151,7 @@ pub const COLUMNS: &[Column<Row>] = &[
     wide("MESSAGE", |row| or_dash(row.container.message.as_ref())),
 ];
 
-/// Rows with stats put beside the containers.
+/// Fetches the containers, optionally only those of one server, and joins them with their usage statistics.
 pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
     let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let stats: Vec<StatsView> = client.get(path::STATS).await.unwrap_or_default();
@@ -168,7 +168,7 @@ pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Ro
     Ok(containers.into_iter().filter(here).map(row).collect())
 }
 
-/// The server whose containers are asked for, as in `s2:`. It has to be one of the cluster.
+/// Parses a server argument such as `s2:`. Fails if the cluster has no such server.
 pub async fn resolve_server(client: &Client, text: Option<&str>) -> Result<Option<Name>> {
     let Some(text) = text else { return Ok(None) };
     let server = Name::parse("server", text.trim_end_matches(':'))?;
@@ -176,7 +176,7 @@ pub async fn resolve_server(client: &Client, text: Option<&str>) -> Result<Optio
     Ok(Some(server))
 }
 
-/// `roost ls`.
+/// Runs `roost ls`.
 pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
     let server = resolve_server(client, args.server.as_deref()).await?;
     crate::resource::filter_names::check_server_filter(client, &args.list).await?;
@@ -193,7 +193,7 @@ pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
     Ok(())
 }
 
-/// `roost metrics`.
+/// Runs `roost metrics`.
 pub async fn metrics(client: &Client, server: Option<api::Name>) -> Result<()> {
     use tokio::io::AsyncReadExt as _;
     let mut text = String::new();
@@ -214,14 +214,14 @@ struct Versions {
 /// Example: roost version -o json
 #[derive(Args)]
 pub struct VersionArgs {
-    /// A Go template: '{{.Server.Version}}'
+    /// Format the output with a Go template, such as '{{.Server.Version}}'
     #[arg(short, long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
     pub how: FormatArgs,
 }
 
-/// `roost version`.
+/// Runs `roost version`.
 pub async fn version(client: &Client, VersionArgs { format, how: args }: VersionArgs) -> Result<()> {
     let versions = Versions { client: env!("CARGO_PKG_VERSION"), cluster: client.get(path::VERSION).await.ok() };
     if let Some(format) = format {

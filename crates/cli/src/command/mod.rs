@@ -1,4 +1,4 @@
-//! The commands: one file for each noun or family of verbs.
+//! The commands, one module each, and the dispatcher that runs them.
 
 pub mod apps;
 pub mod backup;

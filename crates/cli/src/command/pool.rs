@@ -1,4 +1,4 @@
-//! GlusterFS and MooseFS pools.
+//! `roost pool`: manages replicated storage pools on GlusterFS and MooseFS.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -21,19 +21,19 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Make one replicated file system of directories on several servers
+    /// Create a replicated file system from directories on several servers
     ///
-    /// GlusterFS takes parts in sets of three. With --replicas 2 the third of each set is an arbiter, which stores no data. MooseFS runs
-    /// its master on the first part, and metaloggers on the others.
+    /// Each directory is a part of the pool. GlusterFS needs parts in sets of three. With --replicas 2 the third of each set is
+    /// an arbiter, which stores no data. MooseFS runs its master on the first part, and metaloggers on the others.
     ///
     /// Example: roost pool add tank gluster s1:/srv/tank s2:/srv/tank s3:/srv/tank
     Add {
         #[command(flatten)]
         pool: PoolArgs,
-        /// gluster or moosefs
+        /// The file system: gluster or moosefs
         #[arg(value_name = "TYPE")]
         kind: PoolType,
-        /// Directories that are empty or missing
+        /// The pool's directories, which must be empty or not exist yet
         #[arg(required = true, value_name = "SERVER:PATH")]
         parts: Vec<Part>,
         /// Copies of each file [default: 3 for gluster, 2 for moosefs]
@@ -55,23 +55,25 @@ pub enum Command {
     Grow {
         #[command(flatten)]
         pool: PoolArgs,
-        /// Directories that are empty or missing; for gluster in sets of three
+        /// The new directories, which must be empty or not exist yet; for gluster, in sets of three
         #[arg(required = true, value_name = "SERVER:PATH")]
         parts: Vec<Part>,
     },
-    /// Replace a part whose server or disk is gone. The pool copies the data to the new one
+    /// Replace a part whose server or disk is lost
+    ///
+    /// The pool copies the data to the new part.
     ///
     /// Example: roost pool replace tank s3 s4:/srv/tank
     Replace {
         #[command(flatten)]
         pool: PoolArgs,
-        /// The part to drop: SERVER, or SERVER:PATH
+        /// The part to replace: SERVER, or SERVER:PATH
         old: String,
-        /// A directory that is empty or missing
+        /// The new directory, which must be empty or not exist yet
         #[arg(value_name = "SERVER:PATH")]
         new: Part,
     },
-    /// Make the newest metalogger the master of a MooseFS pool whose master is gone for good
+    /// Promote the most up-to-date metalogger of a MooseFS pool whose master is permanently lost
     ///
     /// The old master's server leaves the pool. Containers that use the pool are restarted.
     ///
@@ -79,11 +81,11 @@ pub enum Command {
     Promote {
         #[command(flatten)]
         pool: PoolArgs,
-        /// Confirm that the old master's server is off, and not only cut off
+        /// Confirm that the old master's server is powered off, and not just disconnected
         #[arg(long, value_name = "SERVER")]
         i_have_stopped: Option<Name>,
     },
-    /// Stop and forget pools. The files in their directories stay
+    /// Stop and delete pools, but keep the files in their directories
     ///
     /// Example: roost pool delete tank
     #[command(visible_alias = "rm")]
@@ -92,7 +94,7 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct PoolArgs {
-    /// The pool's name
+    /// Name of the pool
     pub name: Name,
     #[command(flatten)]
     pub change: DryRunArgs,
@@ -104,7 +106,7 @@ impl PoolArgs {
     }
 }
 
-/// Runs a command about pools.
+/// Runs a `roost pool` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     let (code, pool) = match command {
         Command::List(args) => return shared_storage::list(client, Kind::Pool, &args).await,

@@ -1,4 +1,4 @@
-//! `roost prune`: containers that have ended, all at once.
+//! `roost prune`: removes all stopped containers.
 
 use super::lifecycle::{self, RemoveArgs};
 use crate::{
@@ -13,22 +13,22 @@ use wire::client::Client;
 
 /// Remove all stopped containers and their files
 ///
-/// Those of jobs stay. Volumes with a name stay as well.
+/// Job instances and named volumes are kept.
 ///
 /// Example: roost prune --force
 #[derive(Args)]
 pub struct PruneArgs {
-    /// Do it; without this, and with --dry-run, they are only named
+    /// Remove the containers; without this flag, or with --dry-run, they are only listed
     #[arg(short, long)]
     pub force: bool,
-    /// Only those with a label: label=key, label=key=value
+    /// Remove only containers with this label: label=key, label=key=value
     #[arg(long, value_name = "KEY=VALUE")]
     pub filter: Vec<PairArg>,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
 
-/// Removes them, and prints their names.
+/// Runs `roost prune`, and prints the names of the removed containers.
 pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
         return Err(Error::usage(format!("containers cannot be told apart by {key} here: use label=key, or label=key=value")));
@@ -53,7 +53,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Does a container go? It has ended, belongs to no job, and passes the filters.
+/// Whether a container is pruned: it has stopped, belongs to no job, and passes the filters.
 fn is_prunable(view: &ContainerView, filters: &[PairArg]) -> bool {
     let labelled = |PairArg(_, value): &PairArg| filter::has_label(&view.labels, value);
     view.job.is_none() && matches!(progress::stopped_state(view), WaitState::Reached) && filter::matches_all(filters, labelled)

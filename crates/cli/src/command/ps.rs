@@ -1,4 +1,4 @@
-//! `ps`: the list of `ls` with docker's flags.
+//! `roost ps`: the container list of `roost ls`, with the flags of `docker ps`.
 
 use super::ls::{self, DiskUsage, Row};
 use crate::{
@@ -21,39 +21,39 @@ use wire::client::Client;
 
 /// List running containers, with the flags of docker ps
 ///
-/// Filters are docker's (status, name, label, ancestor, health, exited, publish, volume), or a column of the table. A container's name is
-/// its ID.
+/// A filter is one of Docker's (status, name, label, ancestor, health, exited, publish, volume) or a column of the table. A
+/// container's name is also its ID.
 ///
 /// Example: roost ps -a --filter status=exited
 ///
 /// Example: roost ps --format 'table {{.Names}}\t{{.Status}}\t{{.Ports}}'
 #[derive(Args)]
 pub struct PsArgs {
-    /// Only those on this server, written with a colon: s2:
+    /// List only the containers on this server, written with a colon: s2:
     pub server: Option<String>,
-    /// Those that do not run as well
+    /// Also list containers that are not running
     #[arg(short, long)]
     pub all: bool,
-    /// Only the youngest so many, whether they run or not
+    /// List only this many of the newest containers, in any state
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub last: Option<usize>,
-    /// Only the youngest, whether it runs or not
+    /// List only the newest container, in any state
     #[arg(short, long)]
     pub latest: bool,
-    /// Leave nothing out; nothing ever is
+    /// Accepted for Docker compatibility; the output is never truncated
     #[arg(long)]
     pub no_trunc: bool,
-    /// With what it has on disk of its own, and together with its image
+    /// Show each container's disk usage, alone and together with its image
     #[arg(short, long)]
     pub size: bool,
-    /// A Go template for each: '{{.Names}} {{.Status}}', 'table {{.Names}}\t{{.Ports}}', json
+    /// Format each container with a Go template: '{{.Names}} {{.Status}}', 'table {{.Names}}\t{{.Ports}}', json
     #[arg(long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// `roost ps`.
+/// Runs `roost ps`.
 pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     let template = Template::from_flag(args.format.as_deref())?;
     let server = ls::resolve_server(client, args.server.as_deref()).await?;
@@ -100,13 +100,13 @@ pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     output::print(&template.render_list(&all, HEADINGS)?)
 }
 
-/// The columns of `ls`, and what each has on disk.
+/// Returns the columns of `ls` plus a SIZE column.
 fn columns_with_size() -> Vec<Column<Row>> {
     let own = ls::COLUMNS.iter().map(|own| Column { head: own.head, wide: own.wide, cell: own.cell });
     own.chain([column("SIZE", |row: &Row| output::or_dash(row.size))]).collect()
 }
 
-/// What one was made of; none for what is gone meanwhile.
+/// Fetches a container's details, including its template. Returns `None` if it has been removed in the meantime.
 async fn fetch_detail(client: &Client, name: &str) -> Result<Option<ContainerDetail>> {
     match client.get(&format!("{}/{}/detail", path::CONTAINERS, path::segment(name))).await {
         Ok(detail) => Ok(Some(detail)),
@@ -115,7 +115,7 @@ async fn fetch_detail(client: &Client, name: &str) -> Result<Option<ContainerDet
     }
 }
 
-/// What each of them has mounted: sources and targets.
+/// Fetches the sources and targets of each container's mounts, keyed by container name.
 async fn fetch_mounts(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, Vec<String>>> {
     let mut all = BTreeMap::new();
     for row in rows {
@@ -127,7 +127,8 @@ async fn fetch_mounts(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, 
     Ok(all)
 }
 
-/// Names are looked for with regular expressions, in docker's with a slash in front.
+/// Compiles the `name` filters as regular expressions. A leading slash, which Docker's names have, is removed, and underscores
+/// become hyphens.
 fn name_patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
     let pattern = |text: &str| {
         let bare = text.replacen("^/", "^", 1);
@@ -138,7 +139,7 @@ fn name_patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
     filters.iter().filter(|PairArg(key, _)| key == "name").map(|PairArg(_, text)| pattern(text)).collect()
 }
 
-/// Docker's filters that are no column here, or are more than that.
+/// Whether `key` is a Docker filter that needs more than matching the text of a table column.
 fn is_docker_filter(key: &str) -> bool {
     matches!(
         key,
@@ -147,7 +148,7 @@ fn is_docker_filter(key: &str) -> bool {
 }
 
 fn check_filters(filters: &[PairArg]) -> Result<()> {
-    /// Words of `status`.
+    /// The values that the `status` filter accepts.
     const STATES: [&str; 7] = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
     for PairArg(key, value) in filters {
         if key == "status" && !STATES.contains(&value.as_str()) {
@@ -157,7 +158,7 @@ fn check_filters(filters: &[PairArg]) -> Result<()> {
     Ok(())
 }
 
-/// Does a container pass the filters?
+/// Whether a container passes Docker's filters, except `name`, which is applied separately.
 fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String]) -> bool {
     let holds = |PairArg(key, value): &PairArg| match key.as_str() {
         "status" => state::state(view) == value,
@@ -178,7 +179,7 @@ fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String])
         "volume" => mounts.contains(value),
         "is-task" => view.job.is_some() == (value == "true"),
         "network" => {
-            // The cluster's own has a name in docker's words, and docker's default is it.
+            // Docker's `bridge` and Roost's `default` both mean the cluster's default network.
             let value = if ["bridge", DEFAULT].contains(&value.as_str()) { super::inspect::NETWORK } else { value };
             networks(view).any(|network| network == value)
         }
@@ -187,13 +188,14 @@ fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String])
     filter::matches_all(filters, holds)
 }
 
-/// The networks that a container is in. Who is in named ones only has the address of one of them.
+/// Returns the networks that a container is in. It is in the default network unless its primary address belongs to a named
+/// network.
 fn networks(view: &ContainerView) -> impl Iterator<Item = &str> {
     let own = view.address.is_some_and(|address| view.leases.iter().all(|lease| lease.address != address));
     own.then_some(super::inspect::NETWORK).into_iter().chain(view.leases.iter().map(|lease| lease.network.as_str()))
 }
 
-/// A container as templates know it.
+/// A container with the fields that `--format` templates use.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TemplateRow {
@@ -216,7 +218,7 @@ struct TemplateRow {
     address: String,
 }
 
-/// What stands above columns that are not called like their field.
+/// The table headings that differ from their field names.
 const HEADINGS: &[(&str, &str)] =
     &[("ID", "CONTAINER ID"), ("CreatedAt", "CREATED AT"), ("RunningFor", "CREATED"), ("LabelSet", "LABEL")];
 

@@ -1,4 +1,4 @@
-//! Ports of servers that lead to containers.
+//! `roost publish` and `roost unpublish`: forward ports of the servers to containers and jobs.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -22,13 +22,13 @@ use wire::client::Client;
 /// Example: roost publish s1:ha1 80, roost publish web 8080:80
 #[derive(Args)]
 pub struct PublishArgs {
-    /// [server:]container, or a job
+    /// The container, as [server:]name, or a job
     #[arg(required_unless_present = "list")]
     pub target: Option<String>,
     /// [host:]port[/udp], where each side may be a range such as 8000-8999
     #[arg(required_unless_present = "list")]
     pub port: Option<PortsArg>,
-    /// Show what is published
+    /// List the published ports
     #[arg(long)]
     pub list: bool,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub struct PublishArgs {
 /// Example: roost unpublish s1:ha1 80
 #[derive(Args)]
 pub struct UnpublishArgs {
-    /// [server:]container, or a job
+    /// The container, as [server:]name, or a job
     pub target: String,
     /// [host:]port[/udp], where each side may be a range such as 8000-8999
     pub port: PortsArg,
@@ -57,7 +57,7 @@ struct Row {
     server: String,
     container: String,
     to: u16,
-    /// Number of ports, for a range.
+    /// The number of ports, if this is a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<u16>,
 }
@@ -76,7 +76,7 @@ const COLUMNS: &[Column<Row>] = &[
     column("TO", |row| row.span(row.to)),
 ];
 
-/// A port that is to be published, or no longer.
+/// A request to publish or unpublish a port.
 struct PortChange {
     port: PortsArg,
     remove: bool,
@@ -88,7 +88,7 @@ async fn send_port_change(client: &Client, target: &str, PortChange { port, remo
     apply_change(client, Route::post(&path), &body, dry_run).await
 }
 
-/// `roost publish`.
+/// Runs `roost publish`.
 pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
     match (&args.target, args.port) {
         (Some(target), Some(port)) if !args.list => {
@@ -99,7 +99,7 @@ pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
     }
 }
 
-/// `roost unpublish`.
+/// Runs `roost unpublish`.
 pub async fn unpublish(client: &Client, args: UnpublishArgs) -> Result<u8> {
     send_port_change(client, &args.target, PortChange { port: args.port, remove: true }, args.change.dry_run).await
 }

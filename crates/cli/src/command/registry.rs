@@ -1,4 +1,4 @@
-//! The registry inside: where it is, and what everybody may do there; and how registries elsewhere are reached.
+//! `roost registry`: configures the built-in registry and the access to external registries.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -29,32 +29,32 @@ pub enum RegistryCommand {
     Delete(DeleteArgs),
 }
 
-/// Set how all servers reach another registry: its mirrors, its CA or a proxy
+/// Configure the mirrors, CA or proxy that all servers use for an external registry
 ///
 /// This replaces all earlier settings of that registry.
 ///
 /// Example: roost registry add docker.io --mirror https://mirror.example
 #[derive(Args)]
 pub struct AddArgs {
-    /// The registry, as in names of images; docker.io for names without one
+    /// The registry, as written in image names; docker.io for names without a registry
     pub registry: String,
-    /// Another one with the same images, which is asked first; http://… for one that speaks plain HTTP
+    /// A mirror to try before the registry itself; use http://… for plain HTTP
     #[arg(long = "mirror", value_name = "URL")]
     pub mirrors: Vec<String>,
-    /// Do not verify the registry's certificate, and use plain HTTP if it does not speak TLS
+    /// Do not verify the registry's certificate, and use plain HTTP if it does not support TLS
     #[arg(long)]
     pub insecure: bool,
-    /// Trust the certificates in this PEM file for it: a private CA's, or its self-signed one
+    /// Trust the certificates in this PEM file: a private CA, or the registry's self-signed certificate
     #[arg(long, value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Reach it through this HTTP proxy: http://proxy.example:3128
+    /// Connect through this HTTP proxy, such as http://proxy.example:3128
     #[arg(long, value_name = "URL")]
     pub proxy: Option<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// List registries elsewhere that something is set for
+/// List the external registries that have settings
 ///
 /// Example: roost registry list
 #[derive(Args)]
@@ -63,7 +63,7 @@ pub struct RegistryListArgs {
     pub list: ListArgs,
 }
 
-/// Reach a registry elsewhere as everybody does
+/// Delete the settings of an external registry, and use the defaults again
 ///
 /// Example: roost registry delete docker.io
 #[derive(Args)]
@@ -74,7 +74,7 @@ pub struct DeleteArgs {
     pub change: DryRunArgs,
 }
 
-/// A registry elsewhere.
+/// An external registry and its settings.
 #[derive(Serialize)]
 struct Row {
     name: String,
@@ -90,29 +90,29 @@ const COLUMNS: &[Column<Row>] = &[
     column("PROXY", |row| row.way.proxy.clone().unwrap_or_default()),
 ];
 
-/// Show where the registry is, whom to trust there, and what is set
+/// Show the address, CA and settings of the built-in registry
 ///
 /// Example: roost registry show
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// Set what everybody may do at the registry
+/// Set whether the built-in registry allows anonymous pulls
 ///
 /// Example: roost registry set --anonymous-pull true
 #[derive(Args)]
 pub struct SetArgs {
-    /// Whether pulls need no token
+    /// Allow pulls without a token
     #[arg(long, value_name = "BOOL", action = clap::ArgAction::Set)]
     pub anonymous_pull: bool,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Runs a registry command.
+/// Runs a `roost registry` subcommand.
 pub async fn run(client: &Client, command: RegistryCommand) -> Result<u8> {
     match command {
         RegistryCommand::Show(args) => {

@@ -1,4 +1,4 @@
-//! Rules between networks.
+//! `roost rule`: manages the rules that allow or deny traffic between networks.
 
 use crate::{
     output::{Column, ListArgs, column, or_dash},
@@ -25,41 +25,45 @@ pub enum Command {
     ///
     /// Example: roost rule show blue-red-5432
     Show(ShowArgs),
-    /// Delete rules. What they let through ends with its connections
+    /// Delete rules
+    ///
+    /// Open connections that a rule allowed are cut.
     ///
     /// Example: roost rule delete blue-red-5432
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// Let containers of one network connect to those of another, or keep them from it. Without a rule nobody does; where several hold, deny does
+/// Allow or deny connections from one network to another
+///
+/// Without a rule, connections between networks are denied. If several rules match, deny wins.
 ///
 /// Example: roost rule add allow blue red 5432
 #[derive(Args)]
 #[command(alias = "create")]
 pub struct AddArgs {
-    /// What it does
+    /// Whether to allow or deny the connections
     #[arg(value_enum)]
     pub action: ActionArg,
-    /// The network of who connects; default is the cluster's own
+    /// The source network; the cluster's own network is called default
     pub from: Name,
-    /// The network of who is connected to
+    /// The destination network
     pub to: Name,
-    /// Only this port, as 5432 or 53/udp
+    /// Limit the rule to this port, such as 5432 or 53/udp
     pub port: Option<String>,
-    /// Its name; made of the networks and the port when absent
+    /// Name of the rule (default: derived from the networks and the port)
     #[arg(long)]
     pub name: Option<Name>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// What a rule does.
+/// The actions that a rule can have.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum ActionArg {
-    /// Let through
+    /// Allow the connections
     Allow,
-    /// Keep out what another rule lets through
+    /// Deny connections that another rule allows
     Deny,
 }
 
@@ -81,7 +85,7 @@ const COLUMNS: &[Column<RecordView>] = &[
     }),
 ];
 
-/// `5432`, `5432/tcp`, `53/udp`.
+/// Parses a port of the form `5432`, `5432/tcp` or `53/udp`.
 fn parse_port(text: &str) -> Result<(u16, Protocol)> {
     let (number, protocol) = match text.split_once('/') {
         None | Some((_, "tcp")) => (text.trim_end_matches("/tcp"), Protocol::Tcp),
@@ -92,7 +96,7 @@ fn parse_port(text: &str) -> Result<(u16, Protocol)> {
     Ok((number, protocol))
 }
 
-/// Runs a command about rules.
+/// Runs a `roost rule` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,

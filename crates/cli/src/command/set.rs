@@ -1,4 +1,4 @@
-//! Flags of system containers, and `set`: limits changed while they hold.
+//! `roost set`, which changes the limits of a running container, and the flags for system containers.
 
 use crate::{
     client::change::{Route, send_dry_run},
@@ -19,31 +19,32 @@ use http::Method;
 use std::str::FromStr;
 use wire::client::Client;
 
-/// Flags that only concern system containers.
+/// The flags for system containers, and `--privileged`, which applies to both kinds.
 #[derive(Args, Clone, Default)]
 pub struct SystemArgs {
-    /// Root inside is root of the server, with all its rights and devices
+    /// Give the container's root user all privileges and devices of the server's root user
     #[arg(long)]
     pub privileged: bool,
-    /// System container: containers may be run inside
+    /// For a system container: allow containers to run inside it
     #[arg(long)]
     pub nesting: bool,
-    /// System container: a raw key of LXC's configuration, as lxc.prlimit.nofile=1024
+    /// For a system container: set a raw LXC configuration key, such as lxc.prlimit.nofile=1024
     #[arg(long, value_name = "KEY=VALUE")]
     pub lxc: Vec<PairArg>,
-    /// System container: when its server starts, lower ones come up first, one after the other
+    /// For a system container: its position in the start order when its server boots; lower numbers start first, one at a time
     #[arg(long, value_name = "NUMBER")]
     pub autostart_order: Option<u32>,
-    /// System container: when its server starts, pause after this one before the next in order
+    /// For a system container: the delay before the next container in the start order when its server boots
     #[arg(long, value_name = "DURATION", requires = "autostart_order")]
     pub autostart_delay: Option<Span>,
 }
 
 impl SystemArgs {
-    /// As the API wants them.
+    /// Converts the flags to the API type.
     pub fn rules(&self) -> SystemRules {
         SystemRules {
-            // Of an application too: see `template`.
+            // `TemplateArgs::template` puts `--privileged` into the container's rights, because it applies to application
+            // containers too.
             privileged: false,
             nesting: self.nesting,
             lxc: self.lxc.iter().map(|PairArg(key, value)| (key.clone(), value.clone())).collect(),
@@ -53,12 +54,10 @@ impl SystemArgs {
     }
 }
 
-/// A limit, or `none` to take it away.
+/// The value of a limit flag: a limit, or `none` to remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitArg<T> {
-    /// This much.
     Value(T),
-    /// No limit.
     Remove,
 }
 
@@ -69,7 +68,7 @@ impl<T: FromStr<Err = Error>> FromStr for LimitArg<T> {
     }
 }
 
-/// A number of processes.
+/// A positive number of processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountArg(u32);
 
@@ -86,18 +85,18 @@ impl FromStr for CountArg {
 /// Example: roost set c1 --memory 512M --cpu 2
 #[derive(Args)]
 pub struct SetArgs {
-    /// [server:]name
+    /// The container, as [server:]name
     pub target: String,
-    /// Memory it may use, and reserves; or none
+    /// Memory limit and reservation, or none
     #[arg(short, long, value_name = "SIZE")]
     pub memory: Option<LimitArg<Bytes>>,
-    /// Cores it may use, and reserves; or none
+    /// CPU limit and reservation in cores, or none
     #[arg(long, alias = "cpus", value_name = "CORES")]
     pub cpu: Option<LimitArg<Cpu>>,
-    /// Processes and threads it may have; none for the default
+    /// Maximum number of processes and threads, or none for the default
     #[arg(long, alias = "pids-limit", value_name = "COUNT")]
     pub pids: Option<LimitArg<CountArg>>,
-    /// Room on disk for what it changes and logs: size=2G; or none for what is free
+    /// Disk space limit for the container's own files and logs, such as size=2G, or none
     #[arg(long, value_name = "size=SIZE")]
     pub storage_opt: Option<LimitArg<StorageArg>>,
     #[command(flatten)]
@@ -128,7 +127,7 @@ impl SetArgs {
     }
 }
 
-/// `roost set`.
+/// Runs `roost set`.
 pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
     let one = format!("{}/{}", path::CONTAINERS, path::segment(&args.target));
     let (order, request) = (format!("{one}/limits"), args.request());
@@ -152,7 +151,7 @@ pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// The limits asked for hold, or nothing runs that they could hold.
+/// Reports whether the requested limits are in effect. A container that is not running counts as done.
 fn limits_status(view: &ContainerView) -> WaitState {
     let runs = matches!(view.phase, Some(Phase::Running | Phase::Frozen));
     if !runs || view.limits_in_force.as_ref() == Some(&view.limits) {

@@ -1,4 +1,4 @@
-//! NFS shares.
+//! `roost share`: shares a server's directory with other servers over NFS.
 
 use crate::{
     output::ListArgs,
@@ -34,11 +34,11 @@ pub enum Command {
     Mount {
         #[command(flatten)]
         args: ClientArgs,
-        /// Only let root on these servers connect, with an NFS client of their own
+        /// Do not mount the share; only allow root on these servers to connect with its own NFS client
         #[arg(long)]
         allow_only: bool,
     },
-    /// Unmount a share on servers, and end their access
+    /// Unmount a share on servers, and revoke their access
     ///
     /// Example: roost share unmount media s3
     Unmount(ClientArgs),
@@ -51,7 +51,7 @@ pub enum Command {
     ///
     /// Example: roost share show media
     Show(ShowArgs),
-    /// Stop sharing directories. Their files stay
+    /// Stop sharing directories, but keep their files
     ///
     /// Example: roost share delete media
     #[command(visible_alias = "rm")]
@@ -60,7 +60,7 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct AddArgs {
-    /// Its name
+    /// Name of the share
     pub name: Name,
     /// The server that has the directory
     pub server: Name,
@@ -72,16 +72,16 @@ pub struct AddArgs {
 
 #[derive(Args)]
 pub struct ClientArgs {
-    /// The share
+    /// Name of the share
     pub name: Name,
-    /// The servers
+    /// The client servers
     #[arg(required = true)]
     pub servers: Vec<Name>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Runs a command about shares.
+/// Runs a `roost share` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,

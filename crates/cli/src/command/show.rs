@@ -1,4 +1,4 @@
-//! `show`: one object of any kind, found by its name.
+//! `roost show`: finds an object of any kind by its name and prints it.
 
 use super::{apps, job, volume};
 use crate::{
@@ -17,27 +17,28 @@ use clap::Args;
 use std::sync::Arc;
 use wire::client::Client;
 
-/// Stands for a value that is not shown.
+/// The text that replaces a hidden value.
 const HIDDEN: &str = "(see roost inspect)";
 
 /// Show a container, job, server, image, volume, network or any other object
 ///
-/// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends. If objects of several kinds have
-/// the name, use the command of the kind that you mean, such as roost volume show.
+/// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends. If objects of
+/// several kinds have the name, use the command of the kind that you mean, such as roost volume show.
 ///
-/// The values of environment variables are left out, because they often hold passwords. To see those of a container, use roost inspect.
+/// The values of environment variables are hidden, because they often hold passwords. To see those of a container, use roost
+/// inspect.
 ///
 /// Example: roost show web/3
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the object
     pub name: String,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// `roost show`. The order of the kinds decides between objects of the same name, so new kinds go to the end.
+/// Runs `roost show`. If objects of several kinds have the name, the first kind tried wins, so add new kinds at the end.
 pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) -> Result<()> {
     if let Some(chain) = request_chain::find(client, &name).await? {
         return request_chain::print(&chain, format);
@@ -71,7 +72,7 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
 
 fn show_container(container: ContainerDetail, format: Format) -> Result<()> {
     match format {
-        // The line of the image has the digest, and `state` sums up the other two.
+        // Omit redundant fields: the image line includes the digest, and `state` summarises `phase` and `wanted`.
         Format::Table => output::print(&output::details::render(&container, &["digest", "phase", "wanted"])?),
         _ => output::print_object(container, &[], format),
     }
@@ -87,7 +88,7 @@ fn show_job(mut job: JobView, format: Format) -> Result<()> {
     job::print_instances(job, format)
 }
 
-/// Shows the network, secret or other record of this name. False if there is none.
+/// Prints the network, secret or other resource with this name. Returns false if there is none.
 async fn show_record(client: &Client, name: &str, format: Format) -> Result<bool> {
     let Ok(name) = name.parse::<Name>() else { return Ok(false) };
     for kind in RecordKind::ALL.iter().copied() {

@@ -1,4 +1,4 @@
-//! `roost start`: containers that were made, or have ended.
+//! `roost start`: starts containers that were created or have stopped.
 
 use super::{
     exec_attach::{self, AttachArgs},
@@ -16,7 +16,7 @@ use clap::Args;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Longest wait for the exit code of a program that has ended.
+/// The maximum time to wait for the cluster to report a container's exit code.
 const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Start stopped containers
@@ -24,23 +24,23 @@ const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Example: roost start s2:c1 c2
 #[derive(Args)]
 pub struct StartArgs {
-    /// [server:]name
+    /// The containers, as [server:]name
     #[arg(required = true)]
     pub targets: Vec<String>,
-    /// Show what it says until it has ended, and end with its exit code
+    /// Print the container's output until it exits, and exit with its exit code
     #[arg(short, long)]
     pub attach: bool,
-    /// Connect to its program, and send it what is typed
+    /// Attach to the container, including its standard input
     #[arg(short, long)]
     pub interactive: bool,
-    /// Keys that detach from it, instead of ctrl-p,ctrl-q
+    /// Key sequence for detaching (default: ctrl-p,ctrl-q)
     #[arg(long, value_name = "KEYS")]
     pub detach_keys: Option<DetachKeys>,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
 
-/// Starts them; the exit code of the one that is watched, if one is.
+/// Runs `roost start`. With `--attach` or `--interactive`, returns the container's exit code.
 pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
     let StartArgs { targets, attach, interactive, detach_keys, change } = args;
     let watched = match &targets[..] {
@@ -53,12 +53,12 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
     let Some(target) = watched.filter(|_| code == 0) else { return Ok(code) };
     if interactive {
         match exec_attach::attach(client, AttachArgs { target: target.clone(), no_stdin: false, detach_keys }).await {
-            // The program has ended before this command could connect: its log has the output.
+            // The container exited before this command could attach, so read its output from the log.
             Err(error) if error.kind == Kind::Conflict => {}
             other => return other,
         }
     }
-    // The log also has the output from before this command could connect.
+    // The log also has the output from before this command could attach.
     let one = format!("{}/{}", path::CONTAINERS, path::segment(&target));
     let begun = client.get::<ContainerView>(&one).await?.started;
     let logs = LogsArgs {
@@ -74,7 +74,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         output: output::Format::Table,
     };
     logs::logs(client, logs).await?;
-    // The log ends before the cluster has heard the exit code.
+    // The log stream ends before the cluster has received the exit code.
     let known = |view: &ContainerView| match view.started == begun && view.exit_code.is_none() {
         true => WaitState::Pending { done: 0, total: 1, message: "ending".to_owned() },
         false => WaitState::Reached,

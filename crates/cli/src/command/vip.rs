@@ -1,4 +1,4 @@
-//! Floating IPs.
+//! `roost vip`: manages floating IPs.
 
 use crate::{
     managed_service::{self, POLL_INTERVAL, Row, Table, join_cell},
@@ -17,13 +17,15 @@ use clap::{Args, Subcommand};
 use std::{net::Ipv4Addr, num::NonZeroU16, time::Duration};
 use wire::client::Client;
 
-/// Longest wait for the preferred holder. An election takes three seconds.
+/// The maximum time to wait for the preferred server to hold the address. An election takes three seconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Subcommand)]
 pub enum Command {
     Add(AddArgs),
-    /// List floating IPs with their holders, also those of load balancers and web servers
+    /// List floating IPs and the servers that hold them
+    ///
+    /// The list includes the floating IPs of load balancers and web servers.
     ///
     /// Example: roost vip list
     #[command(visible_alias = "ls")]
@@ -39,26 +41,26 @@ pub enum Command {
     Delete(DeleteArgs),
 }
 
-/// Give two servers an address that moves to the second when the first fails
+/// Create a floating IP that moves to the second server when the first fails
 ///
-/// The servers must be on one link, and the address must be a free one of its subnet.
+/// The servers must be on the same link, and the address must be unused in its subnet.
 ///
 /// Example: roost vip add s1 s2 192.168.122.100
 #[derive(Args)]
 pub struct AddArgs {
-    /// The preferred holder
+    /// The server that normally holds the address
     pub first: Name,
     /// The server that takes over
     pub second: Name,
-    /// The address
+    /// The floating IP address
     pub ip: Ipv4Addr,
-    /// Its name. Default: vip1, vip2, …
+    /// Name of the floating IP (default: vip1, vip2, …)
     #[arg(short, long)]
     pub name: Option<Name>,
-    /// A server holds the address only while this TCP port of it accepts connections
+    /// Let a server hold the address only while it accepts connections on this TCP port
     #[arg(long, value_name = "PORT")]
     pub check: Vec<NonZeroU16>,
-    /// An image with keepalived and either BusyBox, or bash and iproute2. Default: made of Debian's packages
+    /// An image with keepalived and either BusyBox, or bash and iproute2 (default: built from Debian's packages)
     #[arg(long)]
     pub image: Option<String>,
     #[command(flatten)]
@@ -87,7 +89,7 @@ fn state(row: &Row) -> &'static str {
     }
 }
 
-/// Runs a command about floating IPs.
+/// Runs a `roost vip` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
@@ -97,7 +99,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// The list also has the floating IPs of load balancers and web servers, which are no records of their own.
+/// Deletes floating IPs. Rejects one that belongs to a load balancer or web server: it appears in the list, but is not a resource
+/// of its own.
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     let services = resource::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
     let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating_ip().is_some());
@@ -114,7 +117,7 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     managed_service::delete(client, Kind::Vip, args).await
 }
 
-/// A new floating IP.
+/// Builds the spec of a new floating IP, with a random password.
 pub fn new_spec(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
     let password = managed_service::secret(base::env::random_bytes::<6>());
     Vip {
@@ -140,7 +143,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Waits until one server holds the address, the preferred one if it can, and says which.
+/// Waits until one server holds the address, and prints which. Waits for the preferred server if that is available.
 pub async fn wait_for_holder(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
     let all: Vec<ServerView> = client.get(api::path::SERVERS).await?;
     let can_hold = |server: &&Name| {

@@ -1,4 +1,4 @@
-//! `wait` and `port`: two answers that scripts ask for.
+//! `roost wait`, which waits for containers to exit, and `roost port`, which lists a container's published ports.
 
 use crate::{
     output,
@@ -16,15 +16,15 @@ use wire::client::Client;
 /// Example: roost wait c1
 #[derive(Args)]
 pub struct WaitArgs {
-    /// [server:]name, or job/number
+    /// The containers, as [server:]name or job/number
     #[arg(required = true)]
     pub targets: Vec<String>,
 }
 
-/// Nobody waits longer.
+/// The timeout of `roost wait`, which is effectively unlimited.
 const MAX_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
-/// `roost wait`.
+/// Runs `roost wait`.
 pub async fn wait(client: &Client, args: WaitArgs) -> Result<u8> {
     let mut all = Batch::default();
     for target in &args.targets {
@@ -53,13 +53,13 @@ async fn wait_for_exit_code(client: &Client, target: &str) -> Result<i32> {
 /// Example: roost port web 80
 #[derive(Args)]
 pub struct PortCommandArgs {
-    /// [server:]name, or job/number
+    /// The container, as [server:]name or job/number
     pub target: String,
-    /// Only this port of the container: 80, 53/udp
+    /// Show only this container port, such as 80 or 53/udp
     pub port: Option<PortArg>,
 }
 
-/// `roost port`.
+/// Runs `roost port`.
 pub async fn port(client: &Client, args: PortCommandArgs) -> Result<()> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(&args.target))).await?;
     let Some(PortArg(wanted)) = args.port else {

@@ -1,4 +1,4 @@
-//! Webhooks: URLs that the cluster's events are sent to.
+//! `roost webhook`: manages webhooks, the URLs to which the cluster's events are sent.
 
 use crate::{
     output::{self, Column, Format, ListArgs, column, message, or_dash},
@@ -17,30 +17,34 @@ use clap::{Args, Subcommand};
 use http::Method;
 use wire::client::Client;
 
-/// Signing secrets begin with this.
+/// The prefix of every signing secret.
 const SECRET_PREFIX: &str = "whsec_";
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Send events to a URL from now on. Prints the signing secret, once
+    /// Send future events to a URL
+    ///
+    /// The signing secret is printed only once.
     ///
     /// Example: roost webhook add ops https://hooks.example.org/roost --event server --event job=web
     #[command(alias = "create")]
     Add {
-        /// Its name
+        /// Name of the webhook
         name: Name,
-        /// Where events go; - reads it from standard input
+        /// The URL to send events to, or - to read it from standard input
         url: String,
         #[command(flatten)]
         settings: Settings,
     },
-    /// Change a webhook. Events that wait are tried at once, also if it was disabled
+    /// Change a webhook
+    ///
+    /// Queued events are retried immediately, even if the webhook was disabled.
     ///
     /// Example: roost webhook set ops --url https://hooks.example.org/new
     Set {
-        /// Its name
+        /// Name of the webhook
         name: Name,
-        /// Where events go; - reads it from standard input
+        /// The URL to send events to, or - to read it from standard input
         #[arg(long)]
         url: Option<String>,
         #[command(flatten)]
@@ -55,35 +59,35 @@ pub enum Command {
     ///
     /// Example: roost webhook show ops
     Show(ShowArgs),
-    /// Show how deliveries have gone since the manager started
+    /// Show delivery statistics since the manager started
     ///
     /// Example: roost webhook status
     Status {
-        /// How to show it
+        /// Output format
         #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
-    /// Send a test message, and say whether the receiver accepted it
+    /// Send a test message, and report whether the receiver accepted it
     ///
     /// Example: roost webhook test ops
     Test {
-        /// Its name
+        /// Name of the webhook
         name: Name,
     },
-    /// Delete webhooks, with the events that wait for them
+    /// Delete webhooks and their queued events
     ///
     /// Example: roost webhook delete ops
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// What `add` and `set` share.
+/// The flags that `webhook add` and `webhook set` share.
 #[derive(Args)]
 pub struct Settings {
-    /// Only events of this kind, or of one thing: server, job=web; or all
+    /// Send only events of one kind or object, such as server or job=web; all sends every event
     #[arg(long, value_name = "KIND[=NAME]")]
     pub event: Vec<String>,
-    /// Sign with the secret in this file, which is whsec_ and Base64; - is standard input
+    /// Sign with the secret in this file (whsec_ followed by Base64), or - for standard input
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<String>,
     #[command(flatten)]
@@ -145,7 +149,7 @@ const fn state(row: &WebhookStatus) -> &'static str {
     }
 }
 
-/// Runs a command about webhooks.
+/// Runs a `roost webhook` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add { name, url, settings } => add(client, &name, read_url(url)?, &settings).await,

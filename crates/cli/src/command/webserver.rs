@@ -1,4 +1,4 @@
-//! Web servers.
+//! `roost webserver`: manages Nginx web servers.
 
 use super::vip;
 use crate::{
@@ -16,9 +16,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use std::{collections::BTreeMap, net::Ipv4Addr};
 use wire::client::Client;
 
-/// The app of the store that it is made from.
+/// The catalogue app from which a web server's default image is built.
 const APP: &str = "nginx";
-/// Its ports, and those of its server that lead to them when nothing is said.
+/// The ports that a web server listens on. By default they are published under the same numbers.
 const DEFAULT_PORTS: [u16; 2] = [80, 443];
 
 #[derive(Subcommand)]
@@ -41,31 +41,31 @@ pub enum Command {
     Delete(DeleteArgs),
 }
 
-/// Run a web server for many sites on one server or on several
+/// Run a web server for many sites, on one or more servers
 ///
-/// Ports 80 and 443 of each server lead to it, unless they are taken. Every server has all sites and certificates.
+/// Ports 80 and 443 of each server are forwarded to it, unless they are in use. Every server has all sites and certificates.
 ///
 /// Example: roost webserver add s1
 ///
 /// Example: roost webserver add s1 s2 --vip 192.168.122.100
 #[derive(Args)]
 pub struct AddArgs {
-    /// Its servers, with the preferred holder of a floating IP first
+    /// The servers to run on; the first is the preferred holder of a floating IP
     #[arg(required = true, value_delimiter = ',')]
     pub servers: Vec<Name>,
-    /// A floating IP that moves to a server whose Nginx answers
+    /// A floating IP that moves to a server where Nginx is up
     #[arg(long, value_name = "IP")]
     pub vip: Option<Ipv4Addr>,
-    /// Its name; the next free one of nginx1, nginx2, … when absent
+    /// Name of the web server (default: nginx1, nginx2, …)
     #[arg(short, long)]
     pub name: Option<Name>,
-    /// Ports of the server that lead to it, instead of 80 and 443: 8080:80
+    /// Publish these ports instead of 80 and 443, such as 8080:80
     #[arg(short, long, value_name = "HOST:PORT")]
     pub publish: Vec<PortArg>,
-    /// An image of Nginx, instead of the store's
+    /// An Nginx image to use instead of the app store's
     #[arg(long)]
     pub image: Option<String>,
-    /// Write no log line for each request
+    /// Turn off the access log
     #[arg(long)]
     pub no_log: bool,
     #[command(flatten)]
@@ -74,16 +74,18 @@ pub struct AddArgs {
     pub change: DryRunArgs,
 }
 
-/// Change the servers, floating IP or trusted proxies of a web server, while requests go on
+/// Change the servers, floating IP or trusted proxies of a web server
+///
+/// Requests are not interrupted.
 ///
 /// Example: roost webserver set nginx1 servers s1,s2
 ///
 /// Example: roost webserver set nginx1 vip 192.168.122.100
 #[derive(Args)]
 pub struct SetArgs {
-    /// The web server
+    /// Name of the web server
     pub name: Name,
-    /// What to change
+    /// The setting to change
     pub setting: Setting,
     /// The new value
     #[arg(required = true)]
@@ -94,16 +96,16 @@ pub struct SetArgs {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Setting {
-    /// All of its servers, as in s1,s2
+    /// The complete list of servers to run on, as in s1,s2
     Servers,
-    /// A floating IP in front of its servers, or none
+    /// A floating IP in front of the servers, or none
     Vip,
-    /// Address ranges of proxies whose forwarding headers every site believes, or none
+    /// Address ranges of proxies whose forwarding headers all sites trust, or none
     #[value(alias = "trusted-proxies")]
     TrustedProxy,
 }
 
-/// Runs a command about web servers.
+/// Runs a `roost webserver` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
@@ -121,7 +123,7 @@ fn spec(view: &RecordView) -> Option<&Webserver> {
     }
 }
 
-/// The instance that the list describes: the first that has a problem, else the first.
+/// Returns the instance that the list describes: the first one with a problem, or else the first one.
 fn representative_instance(view: &RecordView) -> Option<&ResourceContainer> {
     view.instances().min_by_key(|runs| (runs.serves, runs.message.is_none()))
 }
@@ -213,11 +215,12 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Makes it with as many of its ports as nobody has. Where that is not the reason for a "no", it is refused without any too.
+/// Creates the web server with as many of its default ports as are free. A conflict with another cause also occurs without any
+/// ports, and is then returned.
 async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, change: &DryRunArgs) -> Result<u8> {
     let all = std::mem::take(&mut spec.publish);
     let mut why = None;
-    // The first alone, the second alone, none.
+    // Try both ports, then each one alone, then none.
     for publish in [&all[..], &all[1..], &all[..1], &[]] {
         spec.publish = publish.to_vec();
         match resource::add(client, ResourceRef { kind: Kind::Webserver, name }, &spec, change).await {

@@ -6,11 +6,11 @@ use crate::{client::connect, parser::flat_commands};
 use clap::{Arg, Command, builder::StyledStr};
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
-/// The exit code that tells the shell to complete file names.
+/// The exit code that makes the shell complete file names.
 const COMPLETE_FILES_EXIT_CODE: u8 = 3;
-/// Time that the cluster has to answer, so that a Tab takes at most 150 ms.
+/// The timeout for querying the cluster, chosen so that a completion takes at most 150 ms.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(100);
-/// Sets another time, for a distant manager.
+/// The environment variable that overrides [`QUERY_TIMEOUT`], for a manager with high latency.
 const TIMEOUT_VARIABLE: &str = "ROOST_COMPLETE_TIMEOUT";
 
 /// Prints the candidates for the last word, each with an optional description after a tab. Never prints an error.
@@ -39,17 +39,17 @@ pub async fn complete(mut words: Vec<OsString>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Where in the command table the cursor is.
+/// The parser state at the cursor: the current subcommand, and the kind of argument that comes next.
 struct CursorState<'a> {
     command: &'a Command,
     path: Vec<&'a str>,
-    /// Positional arguments passed.
+    /// The number of positional arguments before the cursor.
     position: usize,
     /// The flag whose value comes next.
     flag: Option<&'a Arg>,
-    /// Global flags passed: they say which cluster is meant.
+    /// The global flags before the cursor, which select the cluster to query.
     globals: Vec<String>,
-    /// `--` was passed.
+    /// Whether `--` comes before the cursor.
     escaped: bool,
 }
 
@@ -93,7 +93,7 @@ impl<'a> CursorState<'a> {
         }
     }
 
-    /// None when file names are the best guess.
+    /// Returns the completions for a word that begins with `start`, or `None` if the shell should complete file names.
     async fn candidates(&self, start: &str) -> Option<Vec<String>> {
         if self.escaped {
             return None;
@@ -141,7 +141,7 @@ impl<'a> CursorState<'a> {
     }
 
     async fn fetch_names(&self, lists: &[String], start: &str) -> Option<Vec<String>> {
-        // Any command will do to have the global flags parsed.
+        // Parse the global flags with an arbitrary command.
         let line = ["roost", "version"].into_iter().chain(self.globals.iter().map(String::as_str));
         let client = connect::client(&crate::parse_canonical(line.map(OsString::from).collect()).ok()?.global).ok()?;
         Some(names::fetch(&client, lists, start).await)

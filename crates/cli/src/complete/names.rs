@@ -1,4 +1,4 @@
-//! Which arguments name things of the cluster, and the names that there are.
+//! Completes the names of cluster objects: maps an argument to its API lists, and fetches their names.
 
 use api::{
     path::{self, APPS, CONTAINERS, IMAGES, JOBS, SERVERS, TOKENS, VOLUMES},
@@ -9,7 +9,8 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use wire::client::Client;
 
-/// The API's lists whose names an argument takes. They follow from its field's name, so most new commands need no entry here.
+/// Returns the API paths of the lists whose names an argument accepts. They are derived from the argument's name, so most new
+/// commands need no entry here.
 pub fn list_paths(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
     let id = arg.get_long().unwrap_or(arg.get_id().as_str());
     let lists: &[&str] = match (command, id) {
@@ -46,10 +47,10 @@ struct Row {
     server: Option<String>,
 }
 
-/// The names in some lists. A list that cannot be read counts as empty.
+/// Fetches the names in the given API lists, sorted and without duplicates. A list that cannot be read counts as empty.
 pub async fn fetch(client: &Client, lists: &[String], start: &str) -> Vec<String> {
     let all = futures_util::future::join_all(lists.iter().map(|list| names(client, list, start))).await;
-    // bash inserts candidates without quoting them.
+    // Drop names that would need quoting, because bash inserts candidates unquoted.
     let plain = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@".contains(c));
     all.into_iter().flatten().filter(plain).collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -1,16 +1,18 @@
-//! Checks that every released command, flag and choice in `compat/commands.txt` still exists. `ROOST_RELEASE=1` adds today's to the list.
+//! Tests that every released command, flag and flag value in `compat/commands.txt` still exists. `ROOST_RELEASE=1` adds the
+//! current ones to that file.
 
 use clap::{Arg, Command};
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// The ways to write an argument: its flags and their aliases, or its position.
+/// Returns all ways to write an argument: its flags and their aliases, or its position.
 fn spellings(arg: &Arg) -> Vec<String> {
     let long = arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default()).map(|name| format!("--{name}"));
     let short = arg.get_short().into_iter().chain(arg.get_all_short_aliases().unwrap_or_default()).map(|name| format!("-{name}"));
     long.chain(short).chain(arg.get_index().map(|index| format!("<{index}>"))).collect()
 }
 
-/// Adds a line for the command, and for each spelling and choice of its arguments. Global flags are listed once, for `roost`.
+/// Adds a line for the command, and for each spelling and allowed value of its arguments, then recurses into its subcommands.
+/// Global flags are listed once, for `roost`.
 fn collect_lines(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
     lines.insert(name.to_owned());
     for arg in command.get_arguments().filter(|arg| arg.get_id() != "help" && (!arg.is_global_set() || name == "roost")) {
@@ -27,7 +29,8 @@ fn collect_lines(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
     }
 }
 
-/// Whether the command line has what a line of the list names. Aliases and flat forms resolve as they do for a user.
+/// Whether the command, flag or value in a line of `compat/commands.txt` still exists. Aliases and flat commands are resolved as
+/// on a real command line.
 fn exists(all: &Command, line: &str) -> bool {
     let (words, argument) = match line.rsplit_once(' ') {
         Some((words, last)) if last.starts_with(['-', '<']) => (words, Some(last)),
@@ -38,7 +41,7 @@ fn exists(all: &Command, line: &str) -> bool {
     let Some(command) = words.try_fold(all, |command, word| command.find_subcommand(word)) else { return false };
     let Some(argument) = argument else { return true };
     let (spelling, choice) = argument.split_once('=').map_or((argument, None), |(spelling, choice)| (spelling, Some(choice)));
-    // A positional argument that takes any number of words also covers the positions behind it.
+    // A positional argument that takes any number of words also covers all later positions.
     let covers = |arg: &Arg| {
         spelling.starts_with('<')
             && arg.is_positional()

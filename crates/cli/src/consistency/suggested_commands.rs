@@ -1,4 +1,4 @@
-//! Every command that Roost tells people to type is one: in its messages, in its manual, in the README and in `docs`.
+//! Tests that every `roost …` command suggested in messages, help texts, the README and `docs` is accepted by the parser.
 
 use clap::error::ErrorKind;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
@@ -7,15 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Stands for what a hint fills in: a name, a number, a path's last part.
+/// The value substituted for placeholders in a suggested command. It is valid as a name, a number and a path component.
 const PLACEHOLDER_VALUE: &str = "7";
-/// What ends a command within a text, outside of quotes.
+/// The strings that end a command embedded in prose, unless they are inside quotes.
 const TERMINATORS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
 
-/// Processes of our own, which nobody types, and sentences about Roost that begin small.
+/// Words after `roost ` that do not start a user command: the names of internal processes, and words of ordinary sentences.
 const NON_COMMAND_WORDS: &[&str] = &["shim", "daemon", "manager", "agent", "is", "running", "at", "authority", "sandbox:", "{}"];
 
-/// The commands in a text: from each `roost ` on, with words in quotes as one.
+/// Extracts the commands from a text. Each starts at `roost ` and ends at the first terminator outside quotes.
 fn extract_commands(text: &str) -> Vec<String> {
     let begins = text.match_indices("roost ").map(|(at, _)| at);
     let whole = begins.filter(|at| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || "/-.@_\"".contains(c)));
@@ -24,7 +24,7 @@ fn extract_commands(text: &str) -> Vec<String> {
 }
 
 fn leading_command(text: &str) -> String {
-    // What another command prints is one word.
+    // Treat a command substitution, `$(…)`, as one word.
     let text = match text.split_once("$(") {
         Some((head, tail)) => format!("{head}{PLACEHOLDER_VALUE}{}", tail.split_once(')').map_or("", |(_, rest)| rest)),
         None => text.to_owned(),
@@ -32,7 +32,7 @@ fn leading_command(text: &str) -> String {
     let end =
         TERMINATORS.iter().filter_map(|end| text.match_indices(end).map(|(at, _)| at).find(|at| !is_in_quotes(&text, *at))).min();
     let line = text[..end.unwrap_or(text.len())].trim_end_matches([':', ',']);
-    // A full stop, or this folder.
+    // A final dot after a space is the current directory. Any other final dot is a full stop.
     if line.ends_with(" .") { line.to_owned() } else { line.trim_end_matches('.').trim_end().to_owned() }
 }
 
@@ -40,7 +40,7 @@ fn is_in_quotes(text: &str, at: usize) -> bool {
     text[..at].matches('"').count() % 2 == 1
 }
 
-/// Its words, with something in the place of what is filled in: `{name}`, `<image>`.
+/// Splits a command into words, and replaces placeholders such as `{name}` and `<image>` with a sample value.
 fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     for (number, part) in line.split('"').enumerate() {
@@ -67,11 +67,12 @@ fn fill_placeholders(word: &str) -> String {
 }
 
 thread_local! {
-    /// Defining all commands takes far longer than reading a line.
+    /// The parser is cached, because building all command definitions takes far longer than parsing a line.
     static PARSER: std::cell::RefCell<clap::Command> = crate::definition().into();
 }
 
-/// What the real command line says against it. A command may be named without its arguments, as in: see roost logs.
+/// Returns the parser's error for a command line, or `None` if it is valid. A command may be mentioned without any of its
+/// required arguments, as in "see roost logs".
 fn parse_error(line: &str) -> Option<String> {
     let words = split_words(line);
     let args = crate::docker::normalise_args(crate::parser::flat_commands::rewrite(words.iter().map(Into::into).collect()));
@@ -87,18 +88,18 @@ fn parse_error(line: &str) -> Option<String> {
     }
 }
 
-/// A literal's text, without its quotes.
+/// Returns the content of a string literal, without its quotes.
 fn literal_text(literal: &str) -> String {
     let inner = literal.split_once('"').map_or("", |(_, rest)| rest).trim_end_matches('#');
     inner.strip_suffix('"').unwrap_or(inner).replace("\\\"", "\"")
 }
 
-/// Texts in a source, without comments and without tests.
+/// Collects the literals in Rust source code, skipping doc comments and test code.
 fn collect_literals(tokens: TokenStream, found: &mut Vec<String>) {
     let (mut before, mut skips) = (String::new(), false);
     for token in tokens {
         match &token {
-            // An attribute: documentation is one too, and `#[cfg(test)]` says that what follows is a test.
+            // Skip attributes, which include doc comments. After `#[cfg(test)]`, also skip the next item.
             TokenTree::Group(group) if group.delimiter() == Delimiter::Bracket && before.starts_with('#') => {
                 skips |= group.stream().to_string().replace(' ', "") == "cfg(test)";
             }
@@ -108,7 +109,7 @@ fn collect_literals(tokens: TokenStream, found: &mut Vec<String>) {
             TokenTree::Punct(punct) if punct.as_char() == ';' => skips = false,
             TokenTree::Punct(_) | TokenTree::Ident(_) => {}
         }
-        // `#[…]` or `#![…]`.
+        // Track the preceding punctuation, to recognise `#[…]` and `#![…]`.
         match &token {
             TokenTree::Punct(punct) if punct.as_char() == '!' && before == "#" => before.push('!'),
             TokenTree::Punct(punct) => before = punct.as_char().to_string(),
@@ -145,11 +146,11 @@ fn assert_valid_commands(texts: impl Iterator<Item = (String, String)>, min_coun
 #[test]
 fn commands_in_messages_are_valid() {
     let crates = fs::read_dir(root().join("crates")).unwrap().flatten().map(|entry| entry.path().join("src"));
-    // What `net` says is for nft, whose table is named after us.
+    // Strings in `net` are nftables rules, in which `roost` is the table's name.
     let others = ["lab/src", "fuzz/src", "net/src"];
     let sources =
         crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| find_files(&path, "rs"));
-    // These two tests contain commands that are wrong on purpose.
+    // These two test files contain commands that are invalid on purpose.
     let texts =
         sources.filter(|path| !path.ends_with("cli/src/hints.rs") && !path.ends_with("cli/src/released.rs")).flat_map(|path| {
             let (text, mut found) = (fs::read_to_string(&path).unwrap(), Vec::new());
@@ -173,7 +174,7 @@ fn commands_in_help_texts_are_valid() {
 #[test]
 fn commands_in_documents_are_valid() {
     let named = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "examples/README.md"].map(|name| root().join(name));
-    // The reference has usage patterns, and `manuals` checks its examples.
+    // Skip the command reference: it contains usage patterns, and the test of the help texts already checks its examples.
     let pages = find_files(&root().join("docs"), "md")
         .into_iter()
         .filter(|path| !path.ends_with(crate::consistency::reference::PAGE))
@@ -181,7 +182,7 @@ fn commands_in_documents_are_valid() {
     assert_valid_commands(pages.map(|path| (path.display().to_string(), visible_text(&path))), 20);
 }
 
-/// A page without its hidden shell lines, which the test `docs` runs.
+/// Reads a Markdown page without its `<!-- test: … -->` lines, which are shell commands for the `docs` test.
 fn visible_text(page: &Path) -> String {
     fs::read_to_string(page).unwrap().split_inclusive('\n').filter(|line| !line.starts_with("<!-- test: ")).collect()
 }

@@ -16,9 +16,9 @@ use crate::{
 use api::Result;
 use wire::client::Client;
 
-/// Runs a command; its exit code.
+/// Runs a command and returns its exit code.
 pub async fn run(command: Command, global: &Global) -> Result<u8> {
-    // The store's catalogue, logins and the hosts file are there without a cluster.
+    // The app catalogue, logins, the hosts file and contexts work without a cluster.
     let mut command = match command {
         Command::Apps(args) => return apps::run(global, args).await,
         Command::Search(args) => return apps::search(&args),
@@ -70,7 +70,7 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
     }
 }
 
-/// Runs a command that has no exit code of its own.
+/// Runs a command that has no exit code of its own, so that success always means 0.
 async fn run_without_exit_code(client: &Client, command: Command) -> Result<()> {
     match command {
         Command::Ls(args) => ls::ls(client, args).await,
@@ -87,7 +87,7 @@ async fn run_without_exit_code(client: &Client, command: Command) -> Result<()> 
         Command::Certificates(args) => certificates::list(client, &args).await,
         Command::Metrics { server } => ls::metrics(client, server).await,
         Command::Version(args) => ls::version(client, args).await,
-        // Those of `run`, and host commands, which `parse` hands to the caller.
+        // `run` handles the remaining client commands, and `parse` returns host commands to its caller.
         _ => unreachable!("these are run elsewhere"),
     }
 }

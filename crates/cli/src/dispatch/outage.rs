@@ -12,17 +12,18 @@ use wire::client::{
     outage::{self, Outage},
 };
 
-/// Time that the manager has to answer before the agent is asked. The agent may not know yet that the manager is back.
+/// How long to wait for the manager before asking the agent. The agent may not have detected yet that the manager is back.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// Longest wait for either of them. It exceeds the three seconds of silence after which an agent declares an outage.
+/// The maximum time to wait for the manager or the agent. It exceeds the three seconds without contact after which an agent
+/// declares an outage.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
-/// Pause between two attempts.
+/// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The client that runs a command: the manager's, or during an outage that of this server's agent.
+/// Returns the client for a command: the manager's, or during an outage that of this server's agent.
 pub async fn choose_client(manager: Client, command: &mut Command) -> Result<Client> {
     let socket = manager.socket().map(|socket| socket.with_file_name(outage::SOCKET)).filter(|socket| socket.exists());
-    // `version` has an answer without a cluster.
+    // `version` works without a cluster.
     let Some(agent) = socket.filter(|_| !matches!(command, Command::Version(_))).map(Client::unix) else { return Ok(manager) };
     let detected = detect(&manager, &agent).await.map_err(|error| sandbox_server_down(&manager).unwrap_or(error))?;
     let Some(Outage { server, error }) = detected else { return Ok(manager) };
@@ -62,13 +63,14 @@ async fn detect(manager: &Client, agent: &Client) -> Result<Option<Outage>> {
     }
 }
 
-/// Tries the manager until it answers, and notifies `failed` when it does not. A manager that is only slow is left to the command.
+/// Retries the manager until it responds, and notifies `failed` after each failure. A manager that is only slow is not an error
+/// here; the command's own request waits for it.
 async fn wait_for_manager(manager: &Client, failed: &Notify) -> Result<()> {
     let (deadline, mut outcome) = (base::env::timer() + DECISION_TIMEOUT, Ok(()));
     while base::env::timer() < deadline {
         match timeout_at(deadline, manager.check()).await {
             Ok(Err(error)) if error.kind == Kind::Unreachable => outcome = Err(error),
-            // The command's own request gets any other error again.
+            // Any other error will recur in the command's own request, which reports it.
             Ok(_) => return Ok(()),
             Err(_) => break,
         }
@@ -78,7 +80,8 @@ async fn wait_for_manager(manager: &Client, failed: &Notify) -> Result<()> {
     outcome
 }
 
-/// The error for a dead server of a sandbox, if the client's socket is in one. `roost up` would not start it.
+/// Returns a specific error if the client's socket belongs to a sandbox server. The usual hint, `roost up`, would not start such
+/// a server.
 fn sandbox_server_down(client: &Client) -> Option<Error> {
     let mut parts = client.socket()?.strip_prefix(path::SANDBOX_DIR).ok()?.iter().map(|part| part.to_string_lossy());
     let (sandbox, server) = (parts.next()?, parts.next()?);
@@ -87,7 +90,7 @@ fn sandbox_server_down(client: &Client) -> Option<Error> {
     Some(error.hint(format!("start it: roost sandbox start --name {sandbox} {server}")))
 }
 
-/// The instances on this server if the target is a job, and otherwise the target itself.
+/// Expands a job to its instances on this server. Returns any other target unchanged.
 fn local_instances(text: &str, containers: &[ContainerView]) -> Vec<String> {
     let is_container = |target: &Target| containers.iter().any(|view| view.name == target.name.as_str());
     let job = text.parse::<Target>().ok().filter(|target| target.slot.is_none() && !is_container(target));

@@ -1,15 +1,18 @@
-//! Docker's `--filter`: which of several hold together. Pure.
+//! Docker's rules for combining several `--filter` flags. Performs no I/O.
 
 use crate::parser::values::PairArg;
 use std::collections::BTreeMap;
 
-/// Filters of one key are alternatives, those of different keys all hold; and labels are all there, for a thing has many.
+/// Whether an object passes all filters, where `holds` tests a single filter.
+///
+/// Filters with the same key are combined with OR, and different keys with AND. Every `label` filter must match, because an
+/// object can have many labels.
 pub fn matches_all(filters: &[PairArg], holds: impl Fn(&PairArg) -> bool) -> bool {
     let alternatives = |one: &PairArg| filters.iter().filter(|other| other.0 == one.0).any(&holds);
     filters.iter().all(|one| if one.0 == "label" { holds(one) } else { alternatives(one) })
 }
 
-/// Does a thing with these labels have the one that `label=key` or `label=key=value` asks for?
+/// Whether `labels` contains the label in a `label=key` or `label=key=value` filter.
 pub fn has_label(labels: &BTreeMap<String, String>, filter: &str) -> bool {
     match filter.split_once('=') {
         Some((key, value)) => labels.get(key).is_some_and(|has| has == value),

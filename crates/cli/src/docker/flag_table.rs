@@ -1,11 +1,13 @@
-//! `docs/docker.md`: what becomes of every flag of docker's here. It is made from the command line itself, and this test fails while it is
-//! another than the one in the repository. To write it anew: `ROOST_WRITE_DOCS=1 cargo test -p cli --lib docker::table`.
+//! Generates `docs/docker.md`, which lists how Roost handles each Docker flag, from the clap definitions. The test fails if the
+//! committed page differs.
+//!
+//! To regenerate the page: `ROOST_WRITE_DOCS=1 cargo test -p roost-cli --lib docker::flag_table`.
 
 use super::ignored_flags::{BuildFlagSet, FlagSet, PullFlagSet, RmFlagSet, RunFlagSet, UnsupportedFlag};
 use clap::{Arg, Command};
 use std::{fmt::Write as _, fs, path::Path};
 
-/// A command of docker's: its name there, the one here, its flags, and those of them that are idle.
+/// A Docker command, with its Roost equivalent, its flags, and those of its flags that Roost does not support.
 struct DockerCommand {
     name: &'static str,
     roost_command: &'static str,
@@ -13,7 +15,7 @@ struct DockerCommand {
     unsupported: &'static [UnsupportedFlag],
 }
 
-/// Flags of docker 29, as its reference lists them; without those that only Windows has.
+/// The commands and flags in the reference of Docker 29, without the Windows-only flags.
 const COMMANDS: &[DockerCommand] = &[
     DockerCommand {
         name: "run",
@@ -76,7 +78,7 @@ const COMMANDS: &[DockerCommand] = &[
     DockerCommand { name: "push", roost_command: "image push", flags: "all-tags platform quiet", unsupported: PullFlagSet::ALL },
 ];
 
-/// What becomes of a flag.
+/// How Roost handles a Docker flag.
 enum Support<'a> {
     Supported(&'a Arg),
     Unsupported(&'a UnsupportedFlag),
@@ -93,7 +95,7 @@ fn flag_support<'a>(command: &'a Command, docker: &DockerCommand, flag: &str) ->
     }
 }
 
-/// The document, and how many of its flags do something, of all.
+/// Returns the page's text, the number of supported flags, and the total number of flags.
 fn render_page() -> (String, usize, usize) {
     let all = crate::definition();
     let (mut text, mut does, mut count) = (HEAD.to_owned(), 0, 0);

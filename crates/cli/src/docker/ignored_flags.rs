@@ -1,19 +1,20 @@
-//! Docker's flags that have no effect here, or cannot have one. The former are taken, so that lines run as they stand, and said to do
-//! nothing; the latter are refused with what to do instead.
+//! The Docker flags that Roost ignores or rejects.
+//!
+//! An ignored flag is accepted with a note, so that existing command lines run unchanged. A rejected flag fails with an error
+//! that gives the reason or an alternative.
 
 use crate::output::message;
 use api::{Error, Result};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
-/// One of them.
+/// A Docker flag that Roost ignores or rejects.
 pub struct UnsupportedFlag {
-    /// Without its dashes.
+    /// The flag's long name, without the dashes.
     pub name: &'static str,
-    /// It has a value.
     takes_value: bool,
-    /// Goes on after "has no effect: ", or after "is not possible: ".
+    /// The explanation that is printed after "has no effect: " or "is not possible: ".
     pub reason: &'static str,
-    /// It is refused.
+    /// Whether the flag is an error. Otherwise it is ignored.
     pub rejected: bool,
 }
 
@@ -25,13 +26,12 @@ const fn rejected(name: &'static str, takes_value: bool, reason: &'static str) -
     UnsupportedFlag { name, takes_value, reason, rejected: true }
 }
 
-/// A command that has some.
+/// The set of unsupported Docker flags of one command.
 pub trait FlagSet: Clone + Default + Send + Sync + 'static {
-    /// All of them.
     const ALL: &'static [UnsupportedFlag];
 }
 
-/// `run`, `create`, and what makes jobs.
+/// The unsupported flags of `run`, `create` and the commands that create jobs.
 #[derive(Clone, Copy, Default)]
 pub struct RunFlagSet;
 
@@ -49,7 +49,7 @@ impl FlagSet for RunFlagSet {
     ];
 }
 
-/// `rm`.
+/// The unsupported flags of `rm`.
 #[derive(Clone, Copy, Default)]
 pub struct RmFlagSet;
 
@@ -58,7 +58,7 @@ impl FlagSet for RmFlagSet {
         &[rejected("link", false, "a link is a name in the container that has it, and goes with it")];
 }
 
-/// `build`.
+/// The unsupported flags of `build`.
 #[derive(Clone, Copy, Default)]
 pub struct BuildFlagSet;
 
@@ -75,7 +75,7 @@ impl FlagSet for BuildFlagSet {
     ];
 }
 
-/// `network create`.
+/// The unsupported flags of `network create`.
 #[derive(Clone, Copy, Default)]
 pub struct NetworkFlagSet;
 
@@ -84,7 +84,7 @@ impl FlagSet for NetworkFlagSet {
         &[ignored("attachable", false, "every container can join it"), ignored("label", true, "networks have no labels")];
 }
 
-/// `pull` and `push`.
+/// The unsupported flags of `pull` and `push`.
 #[derive(Clone, Copy, Default)]
 pub struct PullFlagSet;
 
@@ -93,12 +93,12 @@ impl FlagSet for PullFlagSet {
         &[ignored("disable-content-trust", false, "images are known by the digests of their content")];
 }
 
-/// Those that were given.
+/// Clap arguments that accept the flags in the set `F` as hidden flags, and record which of them the user passed.
 #[derive(Clone, Default)]
 pub struct IgnoredFlags<F>(Vec<&'static UnsupportedFlag>, std::marker::PhantomData<F>);
 
 impl<F: FlagSet> IgnoredFlags<F> {
-    /// Says it, a line each; refuses the first that cannot be taken.
+    /// Fails on the first rejected flag. If there is none, prints a note for each ignored flag.
     pub fn report(&self) -> Result<()> {
         if let Some(flag) = self.0.iter().find(|flag| flag.rejected) {
             return Err(Error::usage(format!("--{} is not possible: {}", flag.name, flag.reason)));
@@ -108,7 +108,7 @@ impl<F: FlagSet> IgnoredFlags<F> {
     }
 }
 
-/// The letter that one of them has as well.
+/// Returns the flag's short form, if it has one.
 fn short(flag: &UnsupportedFlag) -> Option<char> {
     (flag.name == "link").then_some('l')
 }

@@ -1,4 +1,5 @@
-//! Docker's order of words: flags, then the image, and everything behind it is the command, also words that begin with a dash. Pure.
+//! Docker compatibility. This file parses `run` and `create` in Docker's argument order: flags, then the image, then the
+//! container's command, which may include words that start with a dash. Performs no I/O.
 
 pub mod filter;
 #[cfg(test)]
@@ -9,11 +10,11 @@ pub mod state;
 use clap::{Arg, Command};
 use std::ffi::OsString;
 
-/// Commands whose first word ends the flags.
+/// The commands whose flags end at the first positional argument.
 const DOCKER_ORDER_COMMANDS: [&str; 2] = ["run", "create"];
 
-/// Puts `--` between flags and words of `run` and `create`, and writes flags as our parser knows them (`--rm=true`). Everything else stays
-/// as it is.
+/// Rewrites a `run` or `create` command line for clap: inserts `--` after the flags, and normalises forms such as `--rm=true`.
+/// Other command lines are returned unchanged.
 pub fn normalise_args(args: Vec<OsString>) -> Vec<OsString> {
     let Some(verb) = args.iter().position(|word| DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)) else { return args };
     let texts: Option<Vec<String>> = args[verb + 1..].iter().map(|word| word.to_str().map(str::to_owned)).collect();
@@ -25,13 +26,13 @@ pub fn normalise_args(args: Vec<OsString>) -> Vec<OsString> {
     head.chain(flags.into_iter().chain(mark).chain(words).map(OsString::from)).collect()
 }
 
-/// The flags of an arranged line.
+/// Returns the flags of a command line that [`normalise_args`] has rewritten.
 pub fn extract_flags(args: &[OsString]) -> Vec<String> {
     let behind = args.iter().skip_while(|word| !DOCKER_ORDER_COMMANDS.iter().any(|verb| word == verb)).skip(1);
     behind.take_while(|word| *word != "--").filter_map(|word| word.to_str().map(str::to_owned)).collect()
 }
 
-/// Whether only the socket or the context is named in these words.
+/// Whether the words before the command are empty, or are just one `--socket` or `--context` flag.
 fn is_global_prefix(words: &[OsString]) -> bool {
     match words {
         [] => true,
@@ -41,25 +42,25 @@ fn is_global_prefix(words: &[OsString]) -> bool {
     }
 }
 
-/// What an unknown flag is taken for.
+/// How [`split`] treats an unknown flag.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum UnknownFlag {
-    /// A flag all the same, about which the parser will have something to say.
+    /// Treat it as a flag, so that the parser reports it.
     AsFlag,
-    /// The first word of a command.
+    /// Treat it as the first word of the container's command.
     AsPositional,
 }
 
-/// Flags, and the words behind them.
+/// A command line split into its leading flags and the remaining arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SplitArgs {
-    /// With their values.
+    /// The flags, including their values.
     pub flags: Vec<String>,
-    /// From the first word on that is neither flag nor value.
+    /// The remaining arguments, starting with the first one that is neither a flag nor a flag's value.
     pub words: Vec<String>,
 }
 
-/// Takes the flags off the beginning of a line.
+/// Splits the leading flags from the rest of the arguments.
 pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitArgs {
     let (mut flags, mut at) = (Vec::new(), 0);
     while let Some(word) = args.get(at) {
@@ -82,7 +83,7 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
                 flags.extend(next.cloned());
                 at += 1;
             }
-            // A value is optional, and only some words are one.
+            // The flag's value is optional, so consume the next word only if it is one of the allowed values.
             Flag::OptionalValue(values) => match next.filter(|next| values.contains(next)) {
                 Some(value) => {
                     flags.push(format!("{word}={value}"));
@@ -95,17 +96,17 @@ pub fn split(args: &[String], command: &Command, unknown: UnknownFlag) -> SplitA
     SplitArgs { flags, words: args[at.min(args.len())..].to_vec() }
 }
 
-/// How a word that begins with a dash goes on.
+/// The classification of an argument that starts with a dash.
 enum Flag {
-    /// Complete.
+    /// A flag that needs no further argument.
     Complete,
-    /// `--rm=true`, which is this.
+    /// A boolean flag such as `--rm=true`. Holds its plain form, `--rm`.
     On(String),
-    /// `--rm=false`, which is nothing.
+    /// A boolean flag such as `--rm=false`, which is dropped.
     Off,
-    /// Its value is the next word.
+    /// A flag whose value is the next argument.
     NeedsValue,
-    /// The next word is its value if it is one of these.
+    /// A flag with an optional value. The next argument is its value if it is in this list.
     OptionalValue(Vec<String>),
     Unknown,
 }
@@ -141,7 +142,7 @@ fn classify_long(arg: &Arg, name: &str, value: Option<&str>) -> Flag {
     }
 }
 
-/// `-it`, `-itp 8080:80`, `-p8080:80`, `-t=false`.
+/// Classifies one or more combined short flags, as in `-it`, `-itp 8080:80`, `-p8080:80` or `-t=false`.
 fn classify_short(letters: &str, command: &Command) -> Flag {
     if let Some((letter, value)) = letters.split_once('=')
         && letter.len() == 1
@@ -167,24 +168,25 @@ fn takes_value(arg: &Arg) -> bool {
     arg.get_action().takes_values()
 }
 
-/// Which word of `run` and `create` is the image.
+/// The form of the positional arguments of `run` and `create`, which determines which of them is the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// As in docker: image and command.
+    /// Docker's form: the image, then the command.
     Image,
-    /// In short: name, image and command.
+    /// Roost's short form: the container's name, the image, then the command.
     Named,
-    /// Both could be, and neither is here yet: only a registry knows.
+    /// Either word could be the image, and the cluster has neither. A registry must be queried to decide.
     Ambiguous,
 }
 
-/// Tells it from the first two words, and from which of them the cluster has as an image.
+/// Determines the form from the first two positional arguments. `known` holds, for each of them, whether the cluster has an image
+/// of that name.
 pub fn guess_form(first: &str, second: Option<&str>, known: [bool; 2]) -> Form {
     let Some(second) = second else { return Form::Image };
     let image = |text: &str| api::image::normalise(text).is_ok() && !text.chars().any(|c| c.is_ascii_uppercase());
     let name = first.rsplit(':').next().unwrap_or(first);
     if known[1] && !known[0] && (!image(first) || is_instance(name)) {
-        // It cannot be an image, so it is a name, if a wrong one.
+        // The first word cannot be an image, so treat it as a container name, even if it is not a valid one.
         return Form::Named;
     }
     if api::Name::parse("container", name).is_err() || !image(second) {
@@ -193,18 +195,18 @@ pub fn guess_form(first: &str, second: Option<&str>, known: [bool; 2]) -> Form {
     match known {
         [true, _] => Form::Image,
         [false, true] => Form::Named,
-        // No program is called like this.
+        // The second word has a tag, a digest or a slash, so it looks like an image and not like a program.
         [false, false] if second.contains([':', '@']) || second.trim_start_matches("./").contains('/') => Form::Named,
         [false, false] => Form::Ambiguous,
     }
 }
 
-/// `web/3`: what instances of jobs are called, and no image.
+/// Whether the name has the form of a job instance, such as `web/3`. Such a name is not treated as an image.
 fn is_instance(name: &str) -> bool {
     name.rsplit_once('/').is_some_and(|(_, slot)| !slot.is_empty() && slot.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Whether a word is nearly one of a command's flags: then it was meant as one.
+/// Whether a word is so similar to one of the command's long flags that it is probably a typing error.
 pub fn is_mistyped_flag(word: &str, command: &Command) -> bool {
     let tried = command.clone().try_get_matches_from(["", word]);
     word.starts_with("--") && tried.is_err_and(|error| error.get(clap::error::ContextKind::SuggestedArg).is_some())

@@ -1,4 +1,4 @@
-//! Where a container stands, in docker's words, which scripts compare. Pure.
+//! Describes a container's state with Docker's exact terms, because scripts compare against them. Performs no I/O.
 
 use api::{
     Span,
@@ -6,7 +6,8 @@ use api::{
     view::{ContainerView, InstanceState},
 };
 
-/// created, running, paused, restarting, exited or removing; and unknown where docker has no word: its server does not answer.
+/// Returns Docker's name for the container's state: `created`, `running`, `paused`, `restarting`, `exited` or `removing`. Returns
+/// `unknown`, which Docker does not have, if the container's server is unreachable.
 pub fn state(view: &ContainerView) -> &'static str {
     match (view.state, view.phase) {
         (InstanceState::Unknown, _) => "unknown",
@@ -19,17 +20,17 @@ pub fn state(view: &ContainerView) -> &'static str {
     }
 }
 
-/// healthy, unhealthy or starting; none for what has no check, or does not run.
+/// Returns `healthy`, `unhealthy` or `starting`, or `None` if the container has no health check or is not running.
 pub fn health(view: &ContainerView) -> Option<&'static str> {
     view.health.filter(|_| view.checked && state(view) == "running").map(|health| match health {
         Health::Healthy => "healthy",
         Health::Unhealthy => "unhealthy",
-        // Docker has no probes, and so no word for one that is not ready for a while.
+        // Docker has no readiness probes, so an unready container is reported as starting.
         Health::Starting | Health::Unready => "starting",
     })
 }
 
-/// `Up 5 minutes (healthy)`, `Exited (0)`. `up` is how long it has been running.
+/// Returns the status text of `docker ps`, such as `Up 5 minutes (healthy)` or `Exited (0)`. `up` is the container's uptime.
 pub fn status(view: &ContainerView, up: Span) -> String {
     let code = view.exit_code.unwrap_or_default();
     match state(view) {
@@ -47,7 +48,7 @@ pub fn status(view: &ContainerView, up: Span) -> String {
     }
 }
 
-/// A time as people say it: `Less than a second`, `5 minutes`, `About an hour`.
+/// Formats a duration like Docker: `Less than a second`, `5 minutes`, `About an hour`.
 pub fn human_duration(span: Span) -> String {
     const UNITS: [(u64, u64, &str); 6] = [
         (60, 1, "seconds"),

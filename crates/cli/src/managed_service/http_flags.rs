@@ -12,51 +12,51 @@ use clap::Args;
 use ipnet::IpNet;
 use std::sync::{Arc, OnceLock};
 
-/// The value that gives an option its default again.
+/// The flag value that resets an option to its default.
 const NONE: &str = "none";
 
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct HttpArgs {
-    /// Set a header of each request; none drops all rules for requests
+    /// Set a header in each request; none removes all request header rules
     #[arg(long, value_name = "NAME: VALUE")]
     pub request_header: Vec<String>,
     /// Remove a header from each request
     #[arg(long, value_name = "NAME")]
     pub remove_request_header: Vec<String>,
-    /// Set a header of each response; none drops all rules for responses
+    /// Set a header in each response; none removes all response header rules
     #[arg(long, value_name = "NAME: VALUE")]
     pub response_header: Vec<String>,
     /// Remove a header from each response
     #[arg(long, value_name = "NAME")]
     pub remove_response_header: Vec<String>,
-    /// End a request when its client or backend is silent this long. Default, or none: 1h
+    /// End a request when its client or backend is idle for this long; none restores the default of 1h
     #[arg(long, value_name = "DURATION")]
     pub idle_timeout: Option<String>,
-    /// Try the next backend when one accepts no connection in this time. Default, or none: 2s
+    /// Try the next backend if one does not accept a connection in this time; none restores the default of 2s
     #[arg(long, value_name = "DURATION")]
     pub connect_timeout: Option<String>,
     #[command(flatten)]
     pub trust: TrustArgs,
-    /// Verify https:// and grpcs:// backends with the CA certificates in this file. Default, or none: no verification
+    /// Verify https:// and grpcs:// backends with the CA certificates in this file; none restores the default of no verification
     #[arg(long, value_name = "FILE")]
     pub backend_ca: Option<String>,
-    /// The name in the backend's certificate. Default, or none: the backend's DNS name, else the host name
+    /// The name expected in the backend's certificate; none restores the default: the backend's DNS name, or else the host name
     #[arg(long, value_name = "NAME")]
     pub backend_name: Option<String>,
-    /// The content of the CA file. A change that conflicts is built again, and a pipe can be read only once.
+    /// The cached contents of the CA file. A change is rebuilt after a conflict, but a pipe can be read only once.
     #[arg(skip)]
     pub authorities: OnceLock<Arc<str>>,
 }
 
 #[derive(Args, Clone, Default, PartialEq, Eq)]
 pub struct TrustArgs {
-    /// Believe X-Forwarded-For and X-Forwarded-Proto from these addresses, as in 192.0.2.0/24,198.51.100.7; none trusts no sender
+    /// Trust X-Forwarded-For and X-Forwarded-Proto from these addresses, as in 192.0.2.0/24,198.51.100.7; none trusts no sender
     #[arg(long, value_name = "RANGE", alias = "trusted-proxies")]
     pub trusted_proxy: Vec<String>,
 }
 
 impl TrustArgs {
-    /// The ranges that were given. Providers publish them one to a line, so white space separates them too.
+    /// Parses the trusted ranges. Whitespace also separates them, because providers publish their ranges one per line.
     pub fn ranges(&self) -> Result<Vec<IpNet>> {
         if self.trusted_proxy == [NONE] {
             return Ok(Vec::new());
@@ -71,7 +71,7 @@ impl TrustArgs {
 }
 
 impl HttpArgs {
-    /// Changes the options that were given, and keeps the others.
+    /// Applies the options that were given, and keeps the others.
     pub fn apply(&self, options: &mut HttpOptions) -> Result<()> {
         change_rules(&mut options.request_headers, &self.request_header, &self.remove_request_header)?;
         change_rules(&mut options.response_headers, &self.response_header, &self.remove_response_header)?;
@@ -120,7 +120,7 @@ fn change_rules(rules: &mut HeaderRules, set: &[String], remove: &[String]) -> R
     Ok(())
 }
 
-/// Tells the user when a TLS backend is used without verification.
+/// Warns if a TLS backend is used without verification.
 pub fn warn_if_unverified(backends: &[Backend], options: &HttpOptions) {
     if options.backend_ca.is_none() && backends.iter().any(|backend| backend.scheme.is_tls()) {
         message::note("  the backend's certificate is not verified: --backend-ca FILE turns verification on");

@@ -13,13 +13,14 @@ pub fn has_several_servers(view: &RecordView) -> bool {
     view.record.spec.instance_servers().len() > 1
 }
 
-/// Whether a service answers on some of its servers, and not on all.
+/// Whether a service is ready on some of its servers, but not on all.
 pub fn is_degraded(view: &RecordView) -> bool {
     let serving = view.instances().filter(|runs| runs.serves).count();
     serving > 0 && serving < view.record.spec.instance_servers().len()
 }
 
-/// Fails if a running instance has not taken a change in, or none runs. Names the instances that get it later.
+/// Fails if a running instance has not applied a change, or if no instance runs. Warns about the instances that will get the
+/// change later.
 pub fn confirm_change(view: &RecordView) -> Result<()> {
     let kept = "the change is kept, and takes effect as soon as it can";
     let runs_somewhere = view.instances().any(|runs| runs.serves);
@@ -43,7 +44,8 @@ pub fn confirm_change(view: &RecordView) -> Result<()> {
     Ok(())
 }
 
-/// The containers of the web server or load balancer of this name, if it has several.
+/// Returns the containers of the web server or load balancer with this name. The result is empty unless it runs on several
+/// servers.
 pub async fn containers_of(client: &Client, name: &str) -> Vec<Name> {
     let all = resource::fetch_all(client, &[Kind::Webserver, Kind::Lb]).await.unwrap_or_default();
     let meant = all.iter().filter(|view| view.record.name.as_str() == name && has_several_servers(view));

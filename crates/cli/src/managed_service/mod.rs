@@ -1,4 +1,4 @@
-//! What the commands of load balancers, web servers, databases and floating IPs have in common.
+//! Code shared by the commands for managed services: load balancers, web servers, databases and floating IPs.
 
 pub mod http_flags;
 pub(crate) mod instance_state;
@@ -27,19 +27,19 @@ use serde::Serialize;
 use std::{collections::BTreeSet, time::Duration};
 use wire::client::Client;
 
-/// Longest wait for the containers of a service: their images may have to be copied, and a replica's data.
+/// The maximum time to wait for a service's containers. It is long because images and a replica's data may have to be copied.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time between two looks at what no watch tells.
+/// The poll interval for state that cannot be watched.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Stands for the image of an app of the store until that is made.
+/// The prefix of a placeholder image name that refers to a catalogue app. [`ensure_image`] replaces it with the real name.
 const CATALOGUE_PREFIX: &str = "store ";
 
-/// The image that was asked for, else that of this app.
+/// Returns the requested image, or a placeholder for the image of the catalogue app `app`.
 pub fn image_or_default(requested: Option<String>, app: &str) -> ImageRef {
     ImageRef { name: requested.unwrap_or_else(|| format!("{CATALOGUE_PREFIX}{app}")), digest: None }
 }
 
-/// Makes or pulls an image, unless the cluster has it.
+/// Builds or pulls an image unless the cluster has it. Replaces a catalogue placeholder with the image's real name.
 pub async fn ensure_image(client: &Client, image: &mut ImageRef) -> Result<()> {
     if let Some(app) = image.name.strip_prefix(CATALOGUE_PREFIX) {
         // `app@release` names the Debian release.
@@ -55,7 +55,7 @@ pub async fn ensure_image(client: &Client, image: &mut ImageRef) -> Result<()> {
     }
 }
 
-/// Refuses what is plainly wrong, and then gets the images, which may take minutes. A dry run gets none.
+/// Validates the spec and its servers, and then fetches its images, which may take minutes. A dry run fetches no images.
 pub async fn prepare(
     client: &Client,
     spec: &mut impl api::resource::Resource,
@@ -68,7 +68,7 @@ pub async fn prepare(
     }
     for image in spec.images() {
         if change.dry_run {
-            // The manager tries a record with this image whether it has been made or not.
+            // The manager accepts this image name in a dry run even if the image does not exist.
             image.name = api::resource::ROOST_IMAGE.to_owned();
         } else {
             ensure_image(client, image).await?;
@@ -77,7 +77,7 @@ pub async fn prepare(
     Ok(())
 }
 
-/// The name that was asked for, else the first of `<stem>1`, `<stem>2`, … that has no service, no container and no data left.
+/// Returns the requested name, or else the first of `<stem>1`, `<stem>2`, … that no service, container or leftover volume uses.
 pub async fn choose_name(client: &Client, requested: Option<Name>, kind: Kind, stem: &str) -> Result<Name> {
     if let Some(name) = requested {
         return Ok(name);
@@ -97,23 +97,23 @@ pub async fn choose_name(client: &Client, requested: Option<Name>, kind: Kind, s
         .ok_or_else(|| Error::usage("choose a name with -n"))
 }
 
-/// A value for the manager to encrypt.
+/// Wraps a plaintext value as a secret, which the manager will encrypt.
 pub fn secret(value: impl AsRef<[u8]>) -> Secret {
     Secret { value: Some(base64::engine::general_purpose::STANDARD.encode(value)), sealed: None }
 }
 
-/// A password of 24 letters and digits, which needs no quoting anywhere.
+/// Generates a password of 24 letters and digits, which never needs quoting.
 pub fn generate_password() -> Secret {
     let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
     secret(random.filter(u8::is_ascii_alphanumeric).take(24).collect::<Vec<_>>())
 }
 
-/// A TCP port that is published under its own number.
+/// Returns a TCP port mapping with the same host and container port.
 pub const fn same_port(port: u16) -> PublishedPort {
     PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
 }
 
-/// Waits until all containers of a service serve.
+/// Waits until all containers of a service are ready, and returns them.
 pub async fn wait_until_ready(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<Vec<ResourceContainer>> {
     let watch = format!("{}?watch=true", resource::resource_path(kind, name));
     let (view, _) =
@@ -123,7 +123,7 @@ pub async fn wait_until_ready(client: &Client, ResourceRef { kind, name }: Resou
     Ok(view.map(|view| view.runs).unwrap_or_default())
 }
 
-/// How far the containers of a service are on their way to serving.
+/// Reports whether a service's containers are all ready, still starting, or have failed.
 pub fn readiness(view: &RecordView) -> WaitState {
     let Some(ResourceContainer { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else {
         return WaitState::Reached;
@@ -138,7 +138,7 @@ pub fn readiness(view: &RecordView) -> WaitState {
     }
 }
 
-/// Changes a service, and refuses to call that done when none of its containers has taken it in.
+/// Changes a service's spec. Fails if none of its containers has applied the change, although the change stays stored.
 pub async fn edit<S>(
     client: &Client,
     which: ResourceRef<'_>,
@@ -164,7 +164,7 @@ where
     }
 }
 
-/// Deletes services, and waits until their containers are gone, and with them their addresses.
+/// Deletes services, and waits until their containers are removed and their addresses are free.
 pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
     let meant = fetch_all(client, &[kind]).await?.into_iter().filter(|view| args.names.contains(&view.record.name));
     let own: BTreeSet<String> = meant.flat_map(|view| view.runs).map(|runs| runs.name.to_string()).collect();
@@ -183,7 +183,7 @@ pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8
     Ok(code)
 }
 
-/// A service in a list, with what was probed just now.
+/// A row in a list of managed services, with the result of probing the service's request chain.
 #[derive(Serialize, PartialEq, Clone)]
 pub struct Row {
     #[serde(flatten)]
@@ -192,7 +192,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// The state of its containers: of the first that does not serve, if there is one.
+    /// Returns the state of the first container that is not ready, or `running` if all are. Returns `degraded` if the service is
+    /// ready on only some of its servers.
     pub fn state(&self) -> String {
         if crate::managed_service::instance_state::is_degraded(&self.view) {
             return "degraded".to_owned();
@@ -201,14 +202,14 @@ impl Row {
     }
 }
 
-/// Which records a list has, and what it shows of them.
+/// The definition of a list of managed services: the records that it includes, and its columns.
 pub struct Table {
     pub kinds: &'static [Kind],
     pub filter: fn(&Spec) -> bool,
     pub columns: &'static [Column<Row>],
 }
 
-/// Prints a list: once or, when it is watched, whenever the probes of a second find something else.
+/// Prints a list of managed services. With `--watch`, probes them every second and prints the list again when it changes.
 pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8> {
     crate::resource::filter_names::check_server_filter(client, args).await?;
     let mut shown = None;
@@ -230,7 +231,7 @@ pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8>
     }
 }
 
-/// A cell with several values.
+/// Joins values with commas for a table cell. Returns `-` if there are none.
 pub fn join_cell<T: ToString>(all: impl IntoIterator<Item = T>) -> String {
     let all: Vec<String> = all.into_iter().map(|one| one.to_string()).collect();
     if all.is_empty() { "-".to_owned() } else { all.join(",") }

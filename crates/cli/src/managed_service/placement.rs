@@ -20,13 +20,13 @@ use wire::client::Client;
 
 /// The spec of a service that runs on a list of servers.
 pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
-    /// Its servers, the preferred holder of the floating IP first.
+    /// Returns the service's servers. The first is the preferred holder of the floating IP.
     fn servers(&self) -> &[Name];
-    /// Replaces its servers and those of its floating IP.
+    /// Replaces the servers of the service and of its floating IP.
     fn move_to(&mut self, servers: &[Name]);
-    /// Its floating IP.
+    /// Returns the service's floating IP, if it has one.
     fn vip(&self) -> Option<&Vip>;
-    /// Gives it a floating IP, or none.
+    /// Sets or removes the service's floating IP.
     fn set_vip(&mut self, vip: Option<Vip>);
 }
 
@@ -48,12 +48,12 @@ impl MultiServerSpec for Webserver {
     }
 }
 
-/// The servers in a list such as `s1,s2`. The word `none` is the empty list.
+/// Parses a list of servers such as `s1,s2`. The word `none` gives the empty list.
 pub fn parse_servers(list: &str) -> Result<Vec<Name>> {
     list.split(',').filter(|_| list != "none").map(|server| Name::parse("server", server.trim())).collect()
 }
 
-/// Changes the servers. The new ones serve, and hold the floating IP, before an old one is removed.
+/// Changes a service's servers. The new instances are ready, and the floating IP has a holder, before an old instance is removed.
 pub async fn set_servers<S: MultiServerSpec>(
     client: &Client,
     which: ResourceRef<'_>,
@@ -83,7 +83,8 @@ pub async fn set_servers<S: MultiServerSpec>(
     let view: RecordView = client.get(&resource::resource_path(which.kind, which.name)).await?;
     let leaving = view.record.spec.instance_servers().iter().filter(|server| !servers.contains(server));
     let both: Vec<Name> = servers.iter().chain(leaving).cloned().collect();
-    // Both lists together may be more than a floating IP can have. The change is then made in one step.
+    // The old and new servers together may exceed the number that a floating IP allows. In that case the change is made in one
+    // step.
     if both.len() > servers.len() && moved(&both).validate().is_empty() {
         store_servers::<S>(client, which, &both, change).await?;
         let kept = format!("{} keeps {} for now", which.name, join_cell(&both[servers.len()..]));
@@ -148,7 +149,8 @@ pub async fn set_vip<S: MultiServerSpec>(
     Ok(code)
 }
 
-/// Waits until a service serves on these servers, and its floating IP has a holder. A lost server counts only if all are lost.
+/// Waits until a service is ready on these servers and its floating IP has a holder. Lost servers are ignored, unless all are
+/// lost.
 pub async fn wait_until_ready(client: &Client, which: ResourceRef<'_>, servers: &[Name]) -> Result<RecordView> {
     let standing = |view: &RecordView| {
         let mut view = view.clone();

@@ -1,4 +1,4 @@
-//! Archives that are written out: to standard output, or to a file that is there whole or not at all.
+//! Writes an archive to standard output, or atomically to a file.
 
 use crate::terminal::interrupt::Interrupt;
 use api::{Error, Kind, Result};
@@ -10,18 +10,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes written at once.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Where an archive goes.
+/// The destination of an archive.
 enum Destination {
     /// Standard output, a pipe or a device.
     Stream,
-    /// A file, which is written under another name until it is whole.
+    /// A regular file. It is written as `partial`, and renamed to `path` when it is complete.
     File { partial: PathBuf, path: PathBuf },
 }
 
-/// Has `write` write an archive on a thread. It goes to standard output when no file is named, or `-`. `what` is for messages.
+/// Runs `write` on a blocking thread to produce an archive. The output goes to the file `to`, or to standard output if that is
+/// `None` or `-`. `what` describes the archive in error messages.
 pub async fn write(
     to: Option<&Path>,
     what: &str,
@@ -42,7 +43,7 @@ pub async fn write(
     };
     match (written, place) {
         (Ok(()), place) => place.commit(),
-        // A reader that went away is not an error.
+        // A broken pipe is not an error: the reader needs no more data.
         (Err(error), Destination::Stream) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Err(error), place) => {
             place.discard();
@@ -64,18 +65,18 @@ fn open(to: Option<&Path>) -> Result<(Destination, File)> {
     };
     match fs::metadata(path) {
         Ok(there) if there.is_dir() => Err(Error::usage(format!("{} is a folder: name a file in it", path.display()))),
-        // A device or a pipe stays what it is.
+        // Write directly to a device or a named pipe, instead of replacing it.
         Ok(there) if !there.is_file() => File::options()
             .write(true)
             .open(path)
             .map(|file| (Destination::Stream, file))
             .map_err(|error| write_error(path, &error)),
         there => {
-            // A link leads to the file that is replaced, and stays.
+            // For a symbolic link, replace its target and keep the link.
             let path = &there.ok().and_then(|_| fs::canonicalize(path).ok()).unwrap_or_else(|| path.to_owned());
             let name = path.file_name().ok_or_else(|| Error::usage(format!("{} names no file", path.display())))?;
             let partial = path.with_file_name(format!(".{}.{}", name.display(), std::process::id()));
-            // In a folder of everybody's, somebody may have put a link there.
+            // Use `create_new`, because in a world-writable directory another user may have placed a symbolic link at this path.
             let file = File::options().write(true).create_new(true).mode(0o600).open(&partial);
             let file = file.map_err(|error| write_error(path, &error))?;
             Ok((Destination::File { partial, path: path.to_owned() }, file))
@@ -99,7 +100,7 @@ impl Destination {
         })
     }
 
-    /// Half an archive is worse than none.
+    /// Deletes the partial file, so that no incomplete archive is left behind.
     fn discard(self) {
         if let Self::File { partial, .. } = self {
             let _ = fs::remove_file(partial);

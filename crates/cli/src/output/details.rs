@@ -1,4 +1,4 @@
-//! Renders one object as text for people: a field on each line, with units, and without the fields that are not set.
+//! Renders one object as readable text: one field per line, with units, and without the fields that are not set.
 //!
 //! The text follows the object's `Serialize` implementation, so a new field appears here without further code.
 
@@ -9,12 +9,12 @@ use std::fmt::Write as _;
 
 /// Fields that only wrap other fields. Their content is shown in their place.
 const WRAPPERS: &[&str] = &["spec", "template", "facts"];
-/// Most characters of a list or group that is shown on one line.
+/// The maximum length of a list that is shown on one line.
 const MAX_INLINE_CHARS: usize = 70;
-/// Longest label that other values are aligned with.
+/// The maximum width of the label column. Longer labels do not affect the alignment of the other values.
 const MAX_LABEL_CHARS: usize = 28;
 
-/// A value with its units applied.
+/// A tree of values prepared for display, in which numbers are already formatted with their units.
 #[derive(Clone, PartialEq)]
 enum Node {
     Text(String),
@@ -22,7 +22,7 @@ enum Node {
     Fields(Vec<(String, Node)>),
 }
 
-/// The text for an object, without its top-level fields that are named in `omitted`.
+/// Renders an object as text, without the top-level fields that are named in `omitted`.
 pub fn render<T: Serialize>(object: &T, omitted: &[&str]) -> Result<String> {
     let value = Serializer::new().human_readable().serialize(object);
     let value = value.map_err(|error| Error::failed(format!("cannot be written as text: {error}")))?;
@@ -38,7 +38,7 @@ pub fn render<T: Serialize>(object: &T, omitted: &[&str]) -> Result<String> {
     Ok(text)
 }
 
-/// Converts a value. None if it is absent, empty or false.
+/// Converts a serialised value to a display node. Returns `None` if the value is absent, empty or false.
 fn to_node(value: Value<'_>) -> Option<Node> {
     match value {
         Value::Unit | Value::Bool(false) | Value::Option(None) => None,
@@ -92,7 +92,7 @@ fn structure(name: &str, data: Data<'_>) -> Option<Node> {
     }
 }
 
-/// A number with the unit of its type.
+/// Formats a number with the unit of its type, such as `Bytes` or `Span`. Returns `None` for types without a unit.
 fn quantity(type_name: &str, value: &Value<'_>) -> Option<String> {
     let number = u64::try_from(integer(value.clone())?).ok()?;
     match type_name {
@@ -107,7 +107,7 @@ fn quantity(type_name: &str, value: &Value<'_>) -> Option<String> {
     }
 }
 
-/// A duration in the largest unit that loses nothing. Tables round `90s` to `1m`, which would misstate a setting.
+/// Formats a duration in the largest unit that represents it exactly. Tables round `90s` to `1m`, which would misstate a setting.
 fn exact_duration(milliseconds: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (Span::seconds(1).0, "s")];
     match units.into_iter().find(|(length, _)| milliseconds >= *length && milliseconds.is_multiple_of(*length)) {
@@ -117,7 +117,8 @@ fn exact_duration(milliseconds: u64) -> String {
     }
 }
 
-/// Writes the structs that users know from flags in the same form, such as `data:/var/lib`. Further fields follow in parentheses.
+/// Formats a struct in the syntax of its command-line flag, such as `data:/var/lib` for a mount. Any other fields follow in
+/// parentheses.
 fn short_form(type_name: &str, node: &Node) -> Option<String> {
     let (main, separator): (&[&str], &str) = match type_name {
         "Tls" => return Some("a certificate and its key are set".to_owned()),
@@ -133,7 +134,7 @@ fn short_form(type_name: &str, node: &Node) -> Option<String> {
     Some(if rest.is_empty() { text } else { format!("{text} ({})", inline(&Node::Fields(rest))?) })
 }
 
-/// A published port or range as `-p` takes it: `127.0.0.1:8000-8009:80-89/tcp`.
+/// Formats a published port or range in the syntax of `-p`, as in `127.0.0.1:8000-8009:80-89/tcp`.
 fn published_port(node: &Node) -> Option<String> {
     let Node::Fields(all) = node else { return None };
     let text = |name: &str| all.iter().find(|(label, _)| label == name).and_then(|(_, value)| inline(value));
@@ -146,7 +147,8 @@ fn published_port(node: &Node) -> Option<String> {
     Some(format!("{address}{}:{}/{}", range("host")?, range("container")?, text("protocol")?))
 }
 
-/// Converts the fields of a struct or map. Wrappers, and the container of a pod that has only one, are replaced by their fields.
+/// Converts the fields of a struct or map. Fields in [`WRAPPERS`], and the container of a single-container pod, are flattened
+/// into their parent.
 fn fields<'a>(all: impl Iterator<Item = (String, Value<'a>)>) -> Option<Node> {
     let mut out: Vec<(String, Node)> = Vec::new();
     for (key, value) in all {
@@ -165,7 +167,8 @@ fn fields<'a>(all: impl Iterator<Item = (String, Value<'a>)>) -> Option<Node> {
     (!out.is_empty()).then_some(Node::Fields(out))
 }
 
-/// Adds a field. A view repeats fields of the spec that it contains, so a value that equals or extends an earlier one replaces it.
+/// Adds a field without duplicating it. API views repeat fields of the spec that they contain, so a value that equals or extends
+/// an earlier value with the same key replaces it.
 fn add_field(fields: &mut Vec<(String, Node)>, key: String, value: Node) {
     let is_repeated = |earlier: &Node| match (earlier, &value) {
         (Node::Text(earlier), Node::Text(later)) => later.starts_with(earlier.as_str()),
@@ -186,13 +189,14 @@ fn command_line(words: Vec<Node>) -> Node {
     }
 }
 
-/// The label of a field. Keys that users chose, such as `MY_VARIABLE` or `max_connections` in `settings`, stay as they are.
+/// Returns a field's label: its key with spaces instead of underscores. User-defined keys, such as `MY_VARIABLE` or
+/// `max_connections` in `settings`, are unchanged.
 fn label(key: &str, parent: &str) -> String {
     let is_chosen = ["env", "labels", "settings", "secrets", "users", "databases", "require"].contains(&parent);
     if is_chosen || key.contains(|c: char| !c.is_ascii_lowercase() && c != '_') { key.to_owned() } else { key.replace('_', " ") }
 }
 
-/// A value on one line. None if it has line breaks.
+/// Formats a value as one line. Returns `None` if it contains line breaks.
 fn inline(node: &Node) -> Option<String> {
     match node {
         Node::Text(text) => (!text.contains('\n')).then(|| text.clone()),
@@ -204,7 +208,7 @@ fn inline(node: &Node) -> Option<String> {
     }
 }
 
-/// A value on the line of its label, if it is plain and short enough to be read there.
+/// Returns the text to print on the same line as the label, if the value is one line of text or a short list of texts.
 fn beside_label(node: &Node) -> Option<String> {
     let is_text = |node: &Node| matches!(node, Node::Text(_));
     match node {

@@ -1,15 +1,15 @@
-//! Docker's `--format` and `-f`: Go templates over what a command lists. Pure.
+//! Docker's `--format` and `-f` flags, which render a command's output with a Go template. Performs no I/O.
 
 use api::{Error, Result};
 use gotmpl::{MissingKey, TemplateError, Value};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The same template twice.
+/// A template parsed twice, once for each way to handle a missing key.
 struct Parsed {
-    /// Refuses what is not there: a field that is misspelt.
+    /// The version that fails on a missing key, which detects misspelt field names.
     strict: gotmpl::Template,
-    /// Says `<no value>` instead, as Go does of a map.
+    /// The version that prints `<no value>` for a missing key, as Go does for maps.
     lenient: gotmpl::Template,
 }
 
@@ -19,7 +19,8 @@ impl Parsed {
         Ok(Self { strict: parsed(MissingKey::Error)?, lenient: parsed(MissingKey::Invalid)? })
     }
 
-    /// Fields are written with a capital. All else are keys that people chose, as of labels: whether they are there is what scripts ask.
+    /// Renders the template. A missing key that starts with a capital letter is a misspelt field, and an error. Other keys are
+    /// user-defined, like label names, and may be missing because scripts test for them.
     fn render(&self, value: &Value) -> Result<String> {
         match self.strict.execute_to_string(value) {
             Err(TemplateError::MissingKey { key }) if !key.starts_with(char::is_uppercase) => {
@@ -31,38 +32,40 @@ impl Parsed {
     }
 }
 
-/// A template as typed.
+/// A parsed `--format` value.
 pub struct Template {
     parsed: Option<Parsed>,
-    /// With headings, and in columns.
+    /// Whether the output is a table, with headings and aligned columns.
     table: bool,
 }
 
 impl Template {
-    /// What `--format` asks for. An empty one, as a variable of a script leaves it, and `table` alone mean what is shown without.
+    /// Parses the `--format` flag. Returns `None`, meaning the default output, if the value is absent, just `table`, or empty (as
+    /// with an unset shell variable).
     pub fn from_flag(text: Option<&str>) -> Result<Option<Self>> {
         text.filter(|text| !matches!(text.trim(), "" | "table")).map(Self::parse).transpose()
     }
 
-    /// `{{.Names}} {{.Status}}`; behind `table ` in columns with headings; `json` for a line of JSON each.
+    /// Parses a template such as `{{.Names}} {{.Status}}`. The prefix `table ` selects columns with headings, and `json` selects
+    /// one line of JSON per object.
     pub fn parse(text: &str) -> Result<Self> {
         let (table, text) = text.strip_prefix("table ").map_or((false, text), |rest| (true, rest));
         if text.trim() == "json" {
             return Ok(Self { parsed: None, table: false });
         }
-        // Shells hand on the two characters; and there are no methods here.
+        // Shells pass `\t` and `\n` as two characters each. The template engine has no methods, so `.Label` becomes a map lookup.
         let text = text.replace("\\t", "\t").replace("\\n", "\n").replace(".Label ", "index .LabelSet ");
         Parsed::new(&text).map(|parsed| Self { parsed: Some(parsed), table }).map_err(|error| template_error(&error))
     }
 
-    /// One thing, and a line feed.
+    /// Renders one object, followed by a line feed.
     pub fn render<T: Serialize>(&self, object: &T) -> Result<String> {
         let Some(parsed) = &self.parsed else { return json_line(object) };
         let value = gotmpl::to_value(object).map_err(|error| template_error(&error))?;
         parsed.render(&value).map(|text| text + "\n")
     }
 
-    /// A list. `headings` say what stands above a field in a table; all others have their own name in capitals.
+    /// Renders a list. For a table, `headings` maps field names to column headings; other fields use their name in capitals.
     pub fn render_list<T: Serialize + Default>(&self, objects: &[T], headings: &[(&str, &str)]) -> Result<String> {
         let lines: Vec<String> = objects.iter().map(|thing| self.render(thing)).collect::<Result<_>>()?;
         let (true, Some(parsed)) = (self.table, &self.parsed) else { return Ok(lines.concat()) };
@@ -72,7 +75,7 @@ impl Template {
     }
 }
 
-/// The headings as a thing of the list, so that the template itself puts them in their places.
+/// Builds an object whose field values are the headings, so that rendering it with the template produces the table's header row.
 fn heading_row<T: Serialize + Default>(objects: &[T], headings: &[(&str, &str)]) -> Value {
     let mut all: BTreeMap<String, String> =
         headings.iter().map(|(field, head)| ((*field).to_owned(), (*head).to_owned())).collect();
@@ -83,7 +86,7 @@ fn heading_row<T: Serialize + Default>(objects: &[T], headings: &[(&str, &str)])
     gotmpl::to_value(&all).unwrap_or(Value::Nil)
 }
 
-/// Columns between tabs, each as wide as its longest cell and three blanks more, as docker has it.
+/// Aligns tab-separated columns. As in Docker, each column is three spaces wider than its longest cell.
 fn align_columns(lines: &[String]) -> String {
     let rows: Vec<Vec<&str>> = lines.iter().map(|line| line.trim_end_matches('\n').split('\t').collect()).collect();
     let wide =
@@ -109,7 +112,7 @@ fn template_error(error: &TemplateError) -> Error {
     }
 }
 
-/// What docker has beside Go's own.
+/// Adds the template functions that Docker provides in addition to Go's built-in ones.
 fn with_docker_functions(template: gotmpl::Template) -> gotmpl::Template {
     let text = |value: Option<&Value>| value.map(ToString::to_string).unwrap_or_default();
     let made = |text: String| Ok(Value::String(text.into()));
@@ -140,8 +143,8 @@ fn with_docker_functions(template: gotmpl::Template) -> gotmpl::Template {
         })
 }
 
-/// What a map or list has in a place; an empty text where a map has nothing, as Go has it of maps of texts. Of what is no list and has no
-/// places, and behind a list's end, there is nothing: scripts tell by that error.
+/// Implements the template function `index`. A missing map key yields an empty string, as in Go's maps of strings. Indexing past
+/// the end of a list, or into a value that is neither a list nor a map, is an error; scripts rely on that.
 fn index_function(args: &[Value]) -> std::result::Result<Value, TemplateError> {
     let step = |from: Value, key: &Value| match (&from, key.as_int()) {
         (Value::List(all), Some(at)) => usize::try_from(at)
@@ -159,7 +162,7 @@ fn index_function(args: &[Value]) -> std::result::Result<Value, TemplateError> {
     keys.iter().try_fold(whole.clone(), step)
 }
 
-/// A template's value as JSON.
+/// Converts a template value to JSON.
 fn to_json(value: &Value) -> serde_json::Value {
     match value {
         Value::Bool(value) => (*value).into(),

@@ -1,15 +1,16 @@
-//! Talk, as opposed to data: goes to standard error.
+//! Prints messages for the user (errors, notes and prompts) to standard error. Standard output is reserved for data.
 
 use api::Error;
 use std::io::{IsTerminal, Write};
 
-/// An error: what failed, why, what to do next.
+/// Prints an error with its details and its hint.
 pub fn error(error: &Error) {
     let mut out = std::io::stderr().lock();
     let _ = write!(out, "{}: {}", paint("error", "31"), format_error(error));
 }
 
-/// The sentence, with the nearest known words beside it, then facts and hint, a line each.
+/// Formats an error: the message, then each detail and the hint on its own line. A "did you mean" hint goes on the message's line
+/// instead.
 fn format_error(error: &Error) -> String {
     let near = error.hint.as_deref().filter(|hint| hint.starts_with("did you mean "));
     let mut text = match near {
@@ -21,7 +22,7 @@ fn format_error(error: &Error) -> String {
     strip_os_error_codes(&text)
 }
 
-/// The kernel's errors come with their numbers, ` (os error 2)`, which say nothing that the words before them do not.
+/// Removes suffixes such as ` (os error 2)`, which add nothing to the error text before them.
 fn strip_os_error_codes(text: &str) -> String {
     let mut parts = text.split(" (os error ");
     let first = parts.next().unwrap_or_default().to_owned();
@@ -31,28 +32,30 @@ fn strip_os_error_codes(text: &str) -> String {
     })
 }
 
-/// Something was done.
+/// Prints a success message with a green tick.
 pub fn done(line: &str) {
     note(&format!("{} {line}", paint("✓", "32")));
 }
 
-/// Something to know.
+/// Prints an informational line to standard error.
 pub fn note(line: &str) {
     base::stdio::note(line);
 }
 
-/// Prints what the manager says about a change besides its first line, such as data that is not kept.
+/// Prints the manager's summary of a change without its first line. The remaining lines are warnings, for example that data will
+/// not be kept.
 pub fn warnings(changed: &api::view::ChangeSummary) {
     changed.summary.iter().skip(1).for_each(|line| note(line));
 }
 
-/// A question, which is answered on the same line.
+/// Prints a prompt without a line feed, so that the user answers on the same line.
 pub fn prompt(question: &str) {
     let mut out = std::io::stderr().lock();
     let _ = write!(out, "{question}").and_then(|()| out.flush());
 }
 
-/// Colour never carries meaning alone, and is absent without a terminal or with `NO_COLOR` set.
+/// Colours text with an ANSI code, unless standard error is not a terminal or `NO_COLOR` is set. The text must be understandable
+/// without its colour.
 fn paint(text: &str, colour: &str) -> String {
     let plain = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) || !std::io::stderr().is_terminal();
     if plain { text.to_owned() } else { format!("\u{1b}[{colour}m{text}\u{1b}[0m") }

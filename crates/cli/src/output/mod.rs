@@ -1,4 +1,4 @@
-//! Lists: table, wide, json, yaml, name, csv; filtered and sorted. Data goes to standard output.
+//! Prints data to standard output. This file filters and sorts lists, and renders them as a table, JSON, YAML, names or CSV.
 
 pub mod archive;
 pub mod details;
@@ -15,7 +15,7 @@ use comfy_table::{ContentArrangement, Table, presets::NOTHING};
 use serde::Serialize;
 use tokio::io::{Interest, unix::AsyncFd};
 
-/// How a list is shown.
+/// The output format of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Default)]
 pub enum Format {
     #[default]
@@ -27,9 +27,10 @@ pub enum Format {
     Csv,
 }
 
-/// Only some of the formats, for commands that have no use for the others.
+/// Returns a parser for `--output` that offers only the formats in `words`.
 ///
-/// Release f301db0 accepted every format everywhere. So the others are hidden, not refused, and give the first of `words` with a note.
+/// For backward compatibility, the other formats are hidden but still accepted. They print a note and fall back to the first of
+/// `words`.
 pub fn format_parser(words: &'static [&'static str]) -> impl TypedValueParser<Value = Format> {
     let all = Format::value_variants().iter().filter_map(Format::to_possible_value);
     let hidden = all.filter(|value| !words.contains(&value.get_name())).map(|value| value.hide(true));
@@ -43,66 +44,66 @@ pub fn format_parser(words: &'static [&'static str]) -> impl TypedValueParser<Va
     })
 }
 
-/// One thing, whole.
+/// The formats for commands that print one complete object.
 pub const OBJECT_FORMATS: &[&str] = &["yaml", "json"];
-/// A sentence or a table for people, and the same for programs.
+/// The formats for commands that print readable text by default, and the same data as JSON or YAML on request.
 pub const TEXT_FORMATS: &[&str] = &["table", "json", "yaml"];
-/// Lines as they come.
+/// The formats for commands that stream lines as they arrive.
 pub const STREAM_FORMATS: &[&str] = &["table", "json"];
 
-/// Flags of every list.
+/// The flags that every list command accepts.
 #[derive(Args, Clone, Default)]
 pub struct ListArgs {
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     pub output: Format,
-    /// Only names
+    /// Print only the names
     #[arg(short, long)]
     pub quiet: bool,
-    /// Only rows whose column contains this, as in state=running
+    /// Show only rows whose column contains the text, as in state=running
     #[arg(short, long, value_name = "COLUMN=TEXT")]
     pub filter: Vec<crate::parser::values::PairArg>,
     /// Sort by this column
     #[arg(long, value_name = "COLUMN")]
     pub sort: Option<String>,
-    /// Show it again whenever it changes
+    /// Print the list again whenever it changes
     #[arg(short, long)]
     pub watch: bool,
 }
 
-/// One column: its heading, whether only `wide` shows it, and what it says.
+/// The definition of one table column.
 pub struct Column<T> {
-    /// In capitals.
+    /// The column's heading, in capitals.
     pub head: &'static str,
-    /// Only in wide tables and CSV.
+    /// Whether the column appears only in the `wide` and `csv` formats.
     pub wide: bool,
-    /// The cell.
+    /// Computes the cell's text for a row.
     pub cell: fn(&T) -> String,
 }
 
-/// A column of every table.
+/// Defines a column that is always shown.
 pub const fn column<T>(head: &'static str, cell: fn(&T) -> String) -> Column<T> {
     Column { head, wide: false, cell }
 }
 
-/// A column of wide tables.
+/// Defines a column that is shown only in the `wide` and `csv` formats.
 pub const fn wide<T>(head: &'static str, cell: fn(&T) -> String) -> Column<T> {
     Column { head, wide: true, cell }
 }
 
-/// A cell for something that may be absent.
+/// Formats an optional value for a table cell, with `-` for `None`.
 pub fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Prints a list. The first column is its name.
+/// Filters, sorts and prints a list. The first column must be the name, because `--quiet` prints only that column.
 pub fn list<T: Serialize>(mut rows: Vec<T>, columns: &[Column<T>], args: &ListArgs) -> Result<()> {
     filter_and_sort(&mut rows, columns, args)?;
     let text = if args.quiet { names(&rows, columns) } else { render(&rows, columns, args.output)? };
     print(&text)
 }
 
-/// Leaves the rows that are asked for, in the order asked for.
+/// Applies `--filter` and `--sort` to the rows.
 pub fn filter_and_sort<T>(rows: &mut Vec<T>, columns: &[Column<T>], args: &ListArgs) -> Result<()> {
     for filter in &args.filter {
         let column = find_column(columns, &filter.0)?;
@@ -115,7 +116,8 @@ pub fn filter_and_sort<T>(rows: &mut Vec<T>, columns: &[Column<T>], args: &ListA
     Ok(())
 }
 
-/// Prints one object: as JSON, as YAML, or for people. People get the table's row, or every field if there are no columns.
+/// Prints one object. JSON and YAML show the whole object. The other formats show its table row, or every field if `columns` is
+/// empty.
 pub fn print_object<T: Serialize>(row: T, columns: &[Column<T>], format: Format) -> Result<()> {
     let text = match format {
         Format::Json => json(&row)?,
@@ -126,14 +128,14 @@ pub fn print_object<T: Serialize>(row: T, columns: &[Column<T>], format: Format)
     print(&text)
 }
 
-/// Prints text to standard output. A reader that went away is not an error.
+/// Prints text to standard output. A broken pipe is not an error.
 pub fn print(text: &str) -> Result<()> {
     base::stdio::print(text).map_err(|error| Error::failed(format!("cannot write to standard output: {error}")))
 }
 
-/// Until nobody reads standard output any more (`| head`), which the kernel tells of a pipe. For ever where it leads elsewhere.
+/// Waits until the reader of standard output closes the pipe, as `| head` does. Never returns if standard output is not a pipe.
 pub async fn wait_for_closed_pipe() {
-    // SAFETY: standard output is one descriptor, open as long as this program runs.
+    // SAFETY: standard output is a single file descriptor that stays open for as long as this program runs.
     let registered = unsafe { AsyncFd::register_with_interest(std::io::stdout(), Interest::ERROR) };
     if let Ok(out) = registered
         && out.ready(Interest::ERROR).await.is_ok()
@@ -143,7 +145,7 @@ pub async fn wait_for_closed_pipe() {
     std::future::pending().await
 }
 
-/// Pretty JSON with a line feed.
+/// Serialises a value as indented JSON, followed by a line feed.
 pub fn json<T: Serialize>(value: &T) -> Result<String> {
     let text =
         serde_json::to_string_pretty(value).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
@@ -191,7 +193,7 @@ fn table<T>(rows: &[T], columns: &[Column<T>], all: bool) -> String {
     table.lines().map(|line| line.trim_end().to_owned() + "\n").collect()
 }
 
-/// Fields with a comma, quote or line feed are quoted (RFC 4180, section 2).
+/// Renders the rows as CSV. Fields that contain a comma, quote or line feed are quoted (RFC 4180, section 2).
 fn csv<T>(rows: &[T], columns: &[Column<T>]) -> String {
     let quote = |text: String| {
         if text.contains([',', '"', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }

@@ -1,4 +1,4 @@
-//! The picture of a managed service or a URL: each hop from the name to the backends, with the first broken one marked.
+//! Draws the request chain of a managed service or URL: each hop from the name to the backends, with the first broken hop marked.
 
 use crate::{
     output::{self, Format},
@@ -19,10 +19,10 @@ use std::{
 };
 use wire::{client::Client, web_request::Get};
 
-/// Longest wait for the answer to a URL.
+/// The timeout for the test request to a URL.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The chain of the managed service of this name, if there is one.
+/// Returns the chain of the managed service with this name, if it exists.
 pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
     let Ok(name) = name.parse::<Name>() else { return Ok(None) };
     match client.get(&format!("{}/{name}", path::CHAINS)).await {
@@ -31,7 +31,8 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
     }
 }
 
-/// Warns of each given backend that takes no requests now. The service keeps such a backend, because it may start later.
+/// Warns about each of `backends` that currently accepts no requests. The service keeps such a backend, because it may start
+/// later.
 pub async fn warn_about_broken_backends(client: &Client, name: &Name, backends: &[Backend]) -> Result<()> {
     let chain = find(client, name.as_str()).await?.unwrap_or_default();
     for backend in backends.iter().map(Backend::to_string) {
@@ -44,7 +45,7 @@ pub async fn warn_about_broken_backends(client: &Client, name: &Name, backends: 
     Ok(())
 }
 
-/// The chain of a URL as this machine sees it: DNS, the service that has the site, and a real request.
+/// Traces a URL from this machine: resolves its host, finds the service that has the site, and sends a real request.
 pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     let text = &wire::certificates::site::ascii_url(text);
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
@@ -60,7 +61,7 @@ pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     let view = meant.unwrap_or(first);
     let own = addresses(view, &servers).first().map(|address| SocketAddr::new(*address, port));
     let mut chain: Chain = client.get(&format!("{}/{}?host={}", path::CHAINS, view.record.name, path::segment(&host))).await?;
-    // A sandbox's addresses are somebody else's on this machine.
+    // Outside a sandbox, its addresses belong to other hosts, so do not send a request to them.
     if let Some(sandbox) = client.socket().and_then(|socket| socket.strip_prefix(path::SANDBOX_DIR).ok()?.iter().next()) {
         let sandbox = sandbox.display();
         crate::output::message::note(&format!(
@@ -72,7 +73,7 @@ pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
         Some(at) => Some(probe_url(&url, at).await),
         None => None,
     };
-    // A router or a CDN may have the address. It is suspect only if the request fails too.
+    // The name may point to a router or a CDN, so an unexpected address counts as a fault only if the request fails too.
     let is_astray = meant.is_none() && answer.as_ref().is_some_and(|answer| answer.fault.is_some());
     let fix = own.map(|at| format!(": point it to {}", at.ip())).unwrap_or_default();
     let name = match found {
@@ -84,7 +85,7 @@ pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     Ok(chain)
 }
 
-/// Addresses at which a service answers, the best first.
+/// Returns the addresses at which a service is reachable, preferred address first.
 fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
     let is_published = view.record.spec.clone().ports().is_some_and(|ports| !ports.is_empty());
     let homes = servers
@@ -112,12 +113,12 @@ async fn probe_url(url: &str, address: SocketAddr) -> Link {
     }
 }
 
-/// Prints a chain: as a picture, or for programs.
+/// Prints a chain as a diagram, or in a machine-readable format.
 pub fn print(chain: &Chain, format: Format) -> Result<()> {
     if format == Format::Table { output::print(&draw(chain)) } else { output::print_object(chain, &[], format) }
 }
 
-/// Each kind of hop stands one step to the right of the kind before it.
+/// Renders a chain as text. Each kind of hop is indented one level more than the previous kind.
 fn draw(chain: &Chain) -> String {
     let parts: std::collections::BTreeSet<Part> = chain.links.iter().map(|link| link.part).collect();
     let first = chain.links.iter().position(|link| link.fault.is_some());

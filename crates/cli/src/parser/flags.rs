@@ -1,38 +1,38 @@
-//! Flags that several commands have.
+//! Flags that several commands share.
 
 use api::primitives::quantity::Span;
 use clap::Args;
 use std::path::PathBuf;
 
-/// Flags of every command.
+/// The flags that every command accepts.
 #[derive(Args, Clone)]
 pub struct Global {
-    /// Socket of the cluster to talk to, instead of ROOST_SOCKET, this server's or the sandbox's
+    /// Socket of the cluster to connect to, instead of ROOST_SOCKET, this server's or the sandbox's
     #[arg(long, global = true, value_name = "PATH")]
     pub socket: Option<PathBuf>,
-    /// Context to talk to, instead of ROOST_CONTEXT or the current one
+    /// Context to connect to, instead of ROOST_CONTEXT or the current one
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "socket")]
     pub context: Option<api::Name>,
 }
 
-/// Flag of changes that take no time.
+/// The `--dry-run` flag, for changes that take effect immediately.
 #[derive(Args, Clone)]
 pub struct DryRunArgs {
-    /// Only say what would change: exit code 0 nothing, 1 error, 2 would change
+    /// Only show what would change; the exit code is 0 for no change, 1 for an error, 2 for a change
     #[arg(long)]
     pub dry_run: bool,
 }
 
-/// Flags of every change.
+/// The flags for changes that the command waits for.
 #[derive(Args, Clone)]
 pub struct ChangeArgs {
-    /// Return at once instead of waiting until it is true
+    /// Return immediately instead of waiting for the change to take effect
     #[arg(long)]
     pub detach: bool,
-    /// Wait no longer than this
+    /// Maximum time to wait for the change
     #[arg(long, default_value = "5m", value_name = "DURATION")]
     pub timeout: Span,
-    /// Only say what would change: exit code 0 nothing, 1 error, 2 would change
+    /// Only show what would change; the exit code is 0 for no change, 1 for an error, 2 for a change
     #[arg(long)]
     pub dry_run: bool,
 }

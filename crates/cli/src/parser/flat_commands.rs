@@ -1,11 +1,12 @@
-//! Flockport's flat commands, rewritten to the canonical `noun verb` through one table. Pure.
+//! Rewrites one-word ("flat") commands, such as Flockport's `addjob` and Docker's `rmi`, to their canonical form, such as
+//! `job add`. Performs no I/O.
 
 use api::resource::Kind;
 use std::ffi::OsString;
 
-/// Nouns that a verb may be glued to: `addjob`, `listjobs`.
+/// The resource names that can follow a verb in a flat command, as in `addjob` and `listjobs`.
 const RESOURCES: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
-/// Verbs that may be glued in front, and what they are called in the canonical form.
+/// The verbs that can start a flat command, each with its canonical name.
 const VERBS: &[(&str, &str)] = &[
     ("add", "add"),
     ("del", "delete"),
@@ -16,7 +17,7 @@ const VERBS: &[(&str, &str)] = &[
     ("upgrade", "upgrade"),
     ("rollback", "rollback"),
 ];
-/// The irregular ones.
+/// The flat commands that do not follow the verb-plus-resource pattern, each with its canonical form.
 const IRREGULAR: &[(&str, &[&str])] = &[
     ("ugradejob", &["job", "upgrade"]),
     ("upgrade", &["job", "upgrade"]),
@@ -65,24 +66,25 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("jobs", &["job", "list"]),
 ];
 
-/// The irregular commands that have Docker's names. Pages and messages for Docker's users may teach these.
+/// The irregular flat commands that come from Docker. Documentation and messages for Docker users may use these forms.
 #[cfg(test)]
 pub const FROM_DOCKER: &[&str] = &["history", "images", "import", "load", "pause", "rmi", "save", "tag", "unpause", "update"];
 
-/// Docker's nouns, whose verbs are commands of their own here, and the verbs that are called otherwise.
+/// Docker's command groups whose subcommands are top-level commands in Roost. Each has pairs of a Docker subcommand and its Roost
+/// command.
 const DOCKER_GROUPS: &[(&str, &[(&str, &str)])] = &[
     ("container", &[("ls", "ps"), ("list", "ps"), ("ps", "ps"), ("prune", "prune")]),
     ("image", &[("inspect", "inspect")]),
     ("buildx", &[("build", "build")]),
     ("builder", &[("build", "build")]),
 ];
-/// Verbs that stand behind `container` as they stand alone.
+/// The subcommands of `docker container` that have the same name as a top-level command.
 const CONTAINER_VERBS: &[&str] = &[
     "attach", "commit", "cp", "create", "diff", "exec", "export", "inspect", "kill", "logs", "pause", "port", "rename",
     "restart", "rm", "run", "start", "stats", "stop", "top", "unpause", "update", "wait",
 ];
 
-/// `container ls` as `ps`: the noun goes, and the verb may be another.
+/// Replaces a Docker group and its subcommand with the top-level command, for example `container ls` with `ps`.
 fn ungroup(args: &mut Vec<OsString>, first: usize) {
     let word = |at: usize| args.get(at).and_then(|word| word.to_str());
     let (Some(noun), Some(verb)) = (word(first), word(first + 1)) else { return };
@@ -94,7 +96,8 @@ fn ungroup(args: &mut Vec<OsString>, first: usize) {
     }
 }
 
-/// `share media s2` as `share mount media s2`. Without a server behind it, the word is taken for a mistyped verb.
+/// Rewrites `share media s2` to `share mount media s2`. If no server follows the name, the line is left unchanged, and the name
+/// is reported as a mistyped subcommand.
 fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
     const OWN: [&str; 9] = ["add", "delete", "help", "list", "ls", "mount", "rm", "show", "unmount"];
     let is_name = |word: &str| !word.starts_with('-') && !OWN.contains(&word);
@@ -103,7 +106,7 @@ fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
     }
 }
 
-/// Rewrites the first word if it is a flat command; everything else stays as it is.
+/// Rewrites a flat command or a Docker command group to the canonical form. The other arguments are unchanged.
 pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
     let first = command_index(&args);
     ungroup(&mut args, first);
@@ -115,12 +118,12 @@ pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-/// The words of a command line from the command on, before any rewriting.
+/// Returns the arguments from the command's name onwards, as the user typed them.
 pub fn typed_command(args: &[OsString]) -> Vec<String> {
     args.iter().skip(command_index(args)).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// Where the command stands: behind the global flags that precede it.
+/// Returns the index of the command's name, skipping a leading `--socket` or `--context` flag.
 fn command_index(args: &[OsString]) -> usize {
     match args.get(1).and_then(|word| word.to_str()) {
         Some("--socket" | "--context") => 3,
@@ -129,12 +132,12 @@ fn command_index(args: &[OsString]) -> usize {
     }
 }
 
-/// All of them, those included that are in the list of nouns.
+/// Returns every resource name that a flat command can contain: [`RESOURCES`] and the API's resource kinds.
 fn resource_names() -> impl Iterator<Item = &'static str> {
     RESOURCES.iter().copied().chain(Kind::ALL.iter().map(|kind| kind.as_str()))
 }
 
-/// Every flat command.
+/// Returns the names of all flat commands.
 pub fn command_names() -> Vec<String> {
     let glued = VERBS.iter().flat_map(|(verb, _)| resource_names().map(move |noun| format!("{verb}{noun}")));
     glued.chain(IRREGULAR.iter().map(|(word, _)| (*word).to_owned())).collect()

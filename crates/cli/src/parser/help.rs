@@ -3,7 +3,8 @@
 use clap::Command;
 use std::fmt::Write as _;
 
-/// Each heading with its commands. The most common ones come first. A test checks that every visible command is here once.
+/// The headings of the top-level help, each with its commands, the most common first. A test checks that every visible command
+/// appears exactly once.
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Common commands", &["up", "run", "job", "get", "ls", "show", "logs", "exec", "why", "rm"]),
     (
@@ -20,7 +21,8 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Tools", &["sandbox", "doctor", "completion", "version"]),
 ];
 
-/// Replaces the single list of commands in the help of `root` by the groups. The descriptions must be defined already.
+/// Replaces the single command list in the help of `root` with [`GROUPS`]. `root` must already be built, so that its commands
+/// have their descriptions.
 pub fn with_grouped_help(root: Command) -> Command {
     let (heading, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();

@@ -1,8 +1,9 @@
-//! Groups of commands that are defined only when one of them is typed.
+//! Builds the clap definitions of a group's subcommands lazily, only when the command line uses that group.
 
 use clap::{ArgMatches, Command, Error, FromArgMatches, Subcommand};
 
-/// The commands of a group. Clap's `defer` leaves groups out, and to define all of them takes longer than most commands run.
+/// A wrapper that defers building a group's subcommands. Clap's own `defer` does not cover groups, and building all definitions
+/// takes longer than most commands take to run.
 pub struct Deferred<T>(pub T);
 
 impl<T: FromArgMatches> FromArgMatches for Deferred<T> {
@@ -18,7 +19,7 @@ impl<T: FromArgMatches> FromArgMatches for Deferred<T> {
 impl<T: Subcommand> Subcommand for Deferred<T> {
     fn augment_subcommands(group: Command) -> Command {
         group.defer(|group| {
-            // The group keeps its help text, whatever comment `T` has.
+            // Preserve the group's help text, which the doc comment of `T` would otherwise replace.
             let about = group.get_about().cloned().unwrap_or_default();
             T::augment_subcommands(group).about(about).long_about(None)
         })

@@ -1,6 +1,7 @@
-//! Commands for containers that are given as one text.
+//! Converts a container command that is written as one string into an argument vector.
 
-/// The argument vector; None if a quote is not closed. Only a text with a shell's syntax needs a shell in the image.
+/// Splits a command into arguments. Returns `None` if a quote is not closed. The command is wrapped in `/bin/sh -c` only if it
+/// uses shell syntax, so other commands work in images without a shell.
 pub fn command(text: &str) -> Option<Vec<String>> {
     let words = shlex::split(text)?;
     Some(if has_shell_syntax(text) { ["/bin/sh", "-c", text].map(str::to_owned).into() } else { words })

@@ -1,14 +1,15 @@
-//! Points in time as people type them.
+//! Parses points in time in flags such as `--since`.
 
 use api::{Error, Result, Span, Timestamp};
 use jiff::{civil::DateTime, tz::TimeZone};
 use std::str::FromStr;
 
-/// `10m` ago, `2026-01-31T08:00:00Z`, `2026-01-31` (here), or seconds since 1970.
+/// A point in time, written as an age (`10m`), a timestamp (`2026-01-31T08:00:00Z`), a local date (`2026-01-31`), or Unix
+/// seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeArg(pub Timestamp);
 
-/// Smaller numbers are seconds ago, greater ones seconds since 1970.
+/// The smallest plain number that is read as a Unix time. Smaller numbers mean "this many seconds ago".
 const MIN_UNIX_SECONDS: f64 = 1e8;
 
 impl FromStr for TimeArg {

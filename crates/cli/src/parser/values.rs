@@ -1,4 +1,4 @@
-//! Ports and other small words as people type them. Pure.
+//! Parsers for flag values: ports, mounts, `key=value` pairs and storage options.
 
 use api::{
     Bytes, Error, Result,
@@ -6,21 +6,22 @@ use api::{
 };
 use std::{net::Ipv4Addr, ops::RangeInclusive, str::FromStr};
 
-/// A port that is chosen when it is published.
+/// The host port value that means "choose a port when publishing".
 const AUTO_PORT: u16 = 0;
 
-/// `8080:80`, `53:53/udp`, `8000-8010:8000-8010`, `0.0.0.0:8080:80`. `80` alone: any port of the server, 80 if it is free.
+/// A port or port range to publish: `8080:80`, `53:53/udp`, `8000-8010:8000-8010` or `0.0.0.0:8080:80`. With just `80`, the host
+/// port is chosen automatically, and is 80 if that is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortsArg(pub PublishedPort);
 
 impl PortsArg {
-    /// The ports, with the container's numbers on the server too if none were given.
+    /// Returns the mapping, using the container's ports as the host ports if the user specified none.
     pub const fn with_default_host_port(self) -> PublishedPort {
         if self.0.host == AUTO_PORT { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
     }
 }
 
-/// Ports in a container, whose numbers on the server are to be chosen there: `80`, `53/udp`, `8000-8010`.
+/// A container port or range whose host ports are chosen automatically: `80`, `53/udp` or `8000-8010`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExposedArg(pub PublishedPort);
 
@@ -35,7 +36,7 @@ impl FromStr for ExposedArg {
     }
 }
 
-/// The number of a port: `80`.
+/// A single port number, such as `80`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortNumberArg(pub u16);
 
@@ -50,7 +51,7 @@ impl FromStr for PortNumberArg {
     }
 }
 
-/// One port, as in [`PortsArg`].
+/// A mapping of exactly one port, in the syntax of [`PortsArg`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortArg(pub PublishedPort);
 
@@ -86,7 +87,7 @@ impl FromStr for PortsArg {
         let (host, container) = ports.rsplit_once(':').unwrap_or(("", ports));
         let (address, host) = split_host_address(host, text)?;
         let container = parse_range(container, text)?;
-        // `80` and `127.0.0.1::80` leave the server's port open.
+        // `80` and `127.0.0.1::80` do not specify a host port.
         let host = if host.is_empty() { None } else { Some(parse_range(host, text)?) };
         if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
             let (here, there) = (host.len(), container.len());
@@ -97,7 +98,7 @@ impl FromStr for PortsArg {
     }
 }
 
-/// The server's side: an address, if only that is meant, and the port.
+/// Splits the host part of a port mapping into its address and its port. The address is `None` if it means all addresses.
 fn split_host_address<'a>(host: &'a str, full_arg: &str) -> Result<(Option<Ipv4Addr>, &'a str)> {
     match host.rsplit_once(':') {
         None => Ok((None, host)),
@@ -112,7 +113,7 @@ fn split_host_address<'a>(host: &'a str, full_arg: &str) -> Result<(Option<Ipv4A
     }
 }
 
-/// `8000-8010`, or one port.
+/// Parses a range such as `8000-8010`, or a single port.
 fn parse_range(text: &str, full_arg: &str) -> Result<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (parse_port(first, full_arg)?, parse_port(last, full_arg)?);
@@ -123,7 +124,7 @@ fn parse_range(text: &str, full_arg: &str) -> Result<RangeInclusive<u16>> {
     }
 }
 
-/// `key=value`.
+/// A flag value of the form `key=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PairArg(pub String, pub String);
 
@@ -137,7 +138,7 @@ impl FromStr for PairArg {
     }
 }
 
-/// `size=2G`, as docker has it; no other option of storage is known.
+/// The value of Docker's `--storage-opt`. Only the size is supported, as in `size=2G`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageArg(pub Bytes);
 
@@ -151,18 +152,20 @@ impl FromStr for StorageArg {
     }
 }
 
-/// What is mounted in a container.
+/// The kinds of storage that can be mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MountKind {
-    /// A volume with a name, or a directory or file of the server.
+    /// A named volume, or a directory or file on the server.
     Mount(Mount),
-    /// A directory of its own that is writable whatever else is not, and goes with the container.
+    /// An anonymous volume at this path. It is writable even if the root file system is read-only, and is removed with the
+    /// container.
     Anonymous(String),
-    /// A file system in memory, with its options.
+    /// A tmpfs, with its mount path and its options.
     Tmpfs(String, String),
 }
 
-/// `/on/server:/in/container[:ro]`, a volume's name in the first place, or `/in/container` alone.
+/// The value of `--volume`: `/on/server:/in/container[:ro]`, `volume:/in/container[:ro]`, or just `/in/container` for an
+/// anonymous volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MountArg(pub MountKind);
 
@@ -179,7 +182,8 @@ impl FromStr for MountArg {
     }
 }
 
-/// Of docker's options, those about labels and caches change nothing here.
+/// Parses the options of `--volume`. Docker's options for SELinux labels, caching and private propagation are accepted and
+/// ignored.
 fn mount_options(text: &str, options: &str) -> Result<Mount> {
     const IGNORED: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
     let mut mount = Mount::default();
@@ -212,7 +216,7 @@ fn build_mount(text: &str, source: &str, target: &str, options: Mount) -> Result
     Ok(MountArg(MountKind::Mount(Mount { source, target: target.to_owned(), create, ..options })))
 }
 
-/// A path from this directory on, without dots.
+/// Resolves a path against the current directory, and removes its `.` and `..` components.
 fn absolute(path: &str) -> Result<String> {
     let here = std::env::current_dir().map_err(|error| Error::failed(format!("this directory cannot be found: {error}")))?;
     let mut whole = std::path::PathBuf::new();
@@ -227,7 +231,7 @@ fn absolute(path: &str) -> Result<String> {
 }
 
 impl MountArg {
-    /// `type=bind,source=/on/server,target=/in/container,readonly`.
+    /// Parses the value of `--mount`, as in `type=bind,source=/on/server,target=/in/container,readonly`.
     pub fn from_mount_flag(text: &str) -> Result<Self> {
         let (mut kind, mut source, mut target, mut options, mut memory) = ("volume", "", "", Mount::default(), Vec::new());
         for word in text.split(',') {
@@ -252,7 +256,7 @@ impl MountArg {
             "volume" if source.is_empty() && target.starts_with('/') => Ok(Self(MountKind::Anonymous(target.to_owned()))),
             "bind" if !source.starts_with(['/', '.']) => Err(not_a_mount(text, "the source of a bind is a path on the server")),
             "bind" | "volume" => match build_mount(text, source, target, options)? {
-                // In words, a directory that is not there is a mistake, as in docker.
+                // As in Docker, `--mount` does not create a missing source directory, while `--volume` does.
                 Self(MountKind::Mount(mount)) => Ok(Self(MountKind::Mount(Mount { create: false, ..mount }))),
                 other => Ok(other),
             },

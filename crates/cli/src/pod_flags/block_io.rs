@@ -1,4 +1,4 @@
-//! Docker's flags about the disks of a container's server.
+//! Docker's flags for block I/O weights and rate limits.
 
 use api::{
     Bytes, Error, Result,
@@ -7,30 +7,30 @@ use api::{
 use clap::Args;
 use std::str::FromStr;
 
-/// Its share of them.
+/// The flags for a container's block I/O weights and rate limits.
 #[derive(Args, Clone, Default)]
 pub struct DiskArgs {
-    /// Its weight when others want a disk too: 10 to 1000
+    /// Relative block I/O weight under contention, from 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     pub blkio_weight: Option<u16>,
-    /// Its weight on one disk: /dev/sda:200
+    /// Relative block I/O weight on one device, such as /dev/sda:200
     #[arg(long, value_name = "DISK:WEIGHT")]
     pub blkio_weight_device: Vec<DeviceValue<u16>>,
-    /// Most it reads from a disk in a second: /dev/sda:10M
+    /// Limit the bytes read from a device per second, such as /dev/sda:10M
     #[arg(long, value_name = "DISK:SIZE")]
     pub device_read_bps: Vec<DeviceValue<Bytes>>,
-    /// Most it writes to a disk in a second: /dev/sda:10M
+    /// Limit the bytes written to a device per second, such as /dev/sda:10M
     #[arg(long, value_name = "DISK:SIZE")]
     pub device_write_bps: Vec<DeviceValue<Bytes>>,
-    /// Most reads from a disk in a second: /dev/sda:1000
+    /// Limit the read operations on a device per second, such as /dev/sda:1000
     #[arg(long, value_name = "DISK:COUNT")]
     pub device_read_iops: Vec<DeviceValue<u64>>,
-    /// Most writes to a disk in a second: /dev/sda:1000
+    /// Limit the write operations on a device per second, such as /dev/sda:1000
     #[arg(long, value_name = "DISK:COUNT")]
     pub device_write_iops: Vec<DeviceValue<u64>>,
 }
 
-/// Something about one disk, as docker writes it: `/dev/sda:10M`.
+/// A value for one block device, in Docker's syntax: `/dev/sda:10M`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceValue<T>(String, T);
 
@@ -44,7 +44,7 @@ impl<T: FromStr> FromStr for DeviceValue<T> {
 }
 
 impl DiskArgs {
-    /// As the API wants them. Docker's 0 is no limit.
+    /// Converts the flags to the API type. As in Docker, 0 means no limit.
     pub fn disks(&self) -> DiskIoLimits {
         let mut disks = DiskIoLimits { weight: self.blkio_weight.filter(|weight| *weight != 0), ..DiskIoLimits::default() };
         let mut note = |disk: &str, set: &dyn Fn(&mut DeviceIoLimits)| set(disks.each.entry(disk.to_owned()).or_default());

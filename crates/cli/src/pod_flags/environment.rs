@@ -1,37 +1,37 @@
-//! Environment variables and labels, typed or read from files.
+//! Environment variables and labels, from flags or from files.
 
 use crate::input;
 use api::{Error, Result, primitives::text::Entry};
 use clap::Args;
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// Environment variables and labels.
+/// The flags for environment variables and labels.
 #[derive(Args, Clone, Default)]
 pub struct EnvironmentArgs {
-    /// Set an environment variable; without a value, to what it is here
+    /// Set an environment variable; without a value, the local value is used
     #[arg(short, long = "env", value_name = "KEY[=VALUE]")]
     pub env: Vec<String>,
-    /// Set the environment variables in a file, a line each
+    /// Read environment variables from a file, one per line
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<PathBuf>,
-    /// Label it
+    /// Set a label on the container
     #[arg(short, long, value_name = "KEY[=VALUE]")]
     pub label: Vec<String>,
-    /// The same: what other runtimes are handed, here everybody sees
+    /// Same as --label; Roost stores annotations as ordinary labels
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub annotation: Vec<String>,
-    /// Label it with the lines of a file
+    /// Read labels from a file, one per line
     #[arg(long, value_name = "FILE")]
     pub label_file: Vec<PathBuf>,
 }
 
 impl EnvironmentArgs {
-    /// Variables of files first, so that those typed here win.
+    /// Returns the environment variables. `--env` overrides `--env-file`.
     pub fn variables(&self) -> Result<BTreeMap<String, String>> {
         parse_variables(&self.env, &self.env_file)
     }
 
-    /// Labels likewise. One without a value is empty.
+    /// Returns the labels. Flags override `--label-file`, and a label without a value is empty.
     pub fn labels(&self) -> Result<BTreeMap<String, String>> {
         let all = read_lines(&self.label_file, |_| Ok(()))?.into_iter().chain(self.annotation.iter().chain(&self.label).cloned());
         Ok(all
@@ -40,7 +40,8 @@ impl EnvironmentArgs {
     }
 }
 
-/// Variables as docker reads them: a name alone takes its value from here, or is left out when it has none.
+/// Parses environment variables like Docker. A name without a value takes it from the local environment, and is omitted if it is
+/// not set there.
 pub fn parse_variables(typed: &[String], files: &[PathBuf]) -> Result<BTreeMap<String, String>> {
     let check = |entry: &Entry| {
         if let Some(surprise) = value_warning(entry.text) {
@@ -59,7 +60,8 @@ pub fn parse_variables(typed: &[String], files: &[PathBuf]) -> Result<BTreeMap<S
     Ok(from_files.iter().chain(typed).filter_map(variable).collect())
 }
 
-/// What is wrong with the name in `NAME=value`. The answer quotes nothing, because a malformed line may be part of a secret.
+/// Returns the problem with the name in `NAME=value`, if any. The text quotes nothing, because a malformed line may be part of a
+/// secret.
 fn name_problem(line: &str) -> Option<&'static str> {
     match line.split('=').next().unwrap_or(line) {
         "" => Some("the variable has no name: write it as KEY=value"),
@@ -69,7 +71,7 @@ fn name_problem(line: &str) -> Option<&'static str> {
     }
 }
 
-/// What a shell would remove from the value in `NAME=value`, but Docker and Roost keep.
+/// Returns a warning if the value in `NAME=value` has a part that a shell would remove, but that Docker and Roost keep.
 fn value_warning(line: &str) -> Option<&'static str> {
     let (_, value) = line.split_once('=')?;
     if ['"', '\''].into_iter().any(|quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote)) {
@@ -81,7 +83,7 @@ fn value_warning(line: &str) -> Option<&'static str> {
     }
 }
 
-/// The lines of the files, without comments and empty lines. Each line must pass `check`.
+/// Reads the lines of the files, without comments and empty lines. Each line must pass `check`.
 fn read_lines(files: &[PathBuf], check: impl Fn(&Entry) -> Result<()>) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for file in files {

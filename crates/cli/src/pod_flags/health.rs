@@ -1,4 +1,4 @@
-//! Flags about how health is found out.
+//! The flags for a container's health check.
 
 use api::{
     Error, Result, Span,
@@ -6,48 +6,48 @@ use api::{
 };
 use clap::Args;
 
-/// Health checks.
+/// The flags that define a health check and its timing.
 #[derive(Args, Clone, Default)]
 pub struct HealthArgs {
-    /// Healthy when this command exits 0 in the container
+    /// Check health by running this command in the container; exit code 0 is healthy
     #[arg(long, value_name = "COMMAND", group = "check")]
     pub health_cmd: Option<String>,
-    /// Healthy when this TCP port accepts
+    /// Check health by connecting to this TCP port
     #[arg(long, value_name = "PORT", group = "check")]
     pub health_tcp: Option<u16>,
-    /// Healthy when this answers: 80, 80/path
+    /// Check health with an HTTP request to this port and path: 80, 80/path
     #[arg(long, value_name = "PORT[/PATH]", group = "check")]
     pub health_http: Option<String>,
-    /// Healthy when it runs, whatever the image says about its health
+    /// Disable the image's health check; the container is healthy whenever it runs
     #[arg(long, group = "check")]
     pub no_healthcheck: bool,
-    /// Time between two checks, the image's own included
+    /// Interval between health checks; also applies to the image's own check
     #[arg(long, value_name = "DURATION")]
     pub health_interval: Option<Span>,
-    /// Time a check may take
+    /// Timeout for one health check
     #[arg(long, value_name = "DURATION")]
     pub health_timeout: Option<Span>,
-    /// Failures in a row that make it unhealthy
+    /// Number of consecutive failures after which the container is unhealthy
     #[arg(long, value_name = "COUNT")]
     pub health_retries: Option<u32>,
-    /// Time after its start in which failures do not count
+    /// Time after the start during which failures do not count
     #[arg(long, value_name = "DURATION")]
     pub health_start_period: Option<Span>,
-    /// Time between two checks until it has been healthy once; 50ms when absent
+    /// Interval between health checks until the first success (default: 50ms)
     #[arg(long, value_name = "DURATION")]
     pub health_start_interval: Option<Span>,
-    /// Longest time until it must be healthy
+    /// Maximum time for the container to become healthy
     #[arg(long, value_name = "DURATION")]
     pub healthy_deadline: Option<Span>,
 }
 
 impl HealthArgs {
-    /// The check, if one is asked for.
+    /// Returns the health check that the flags define, if any.
     pub fn check(&self) -> Result<Option<HealthCheck>> {
         Ok(self.probe()?.map(|probe| self.pace().apply_to(HealthCheck::new(probe))))
     }
 
-    /// When it is tried: the one that is asked for, else the image's own.
+    /// Returns the timing flags. They apply to the check from the flags or, without one, to the image's check.
     pub const fn pace(&self) -> CheckTiming {
         CheckTiming {
             interval: self.health_interval,
@@ -58,7 +58,7 @@ impl HealthArgs {
         }
     }
 
-    /// A start period is time to become healthy in.
+    /// Returns the time within which the container must become healthy. By default, the start period is added to it.
     pub fn deadline(&self) -> Span {
         let usual = spec::default_healthy();
         self.healthy_deadline.unwrap_or_else(|| self.health_start_period.map_or(usual, |start| Span(start.0 + usual.0)))

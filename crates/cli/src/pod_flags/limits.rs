@@ -1,4 +1,4 @@
-//! Flags about what a container may use, and what is kept free for it.
+//! The flags for a container's resource limits and reservations.
 
 use super::block_io::DiskArgs;
 use crate::parser::values::StorageArg;
@@ -8,49 +8,50 @@ use api::{
 };
 use clap::Args;
 
-/// Limits and reservations.
+/// The flags for CPU, memory, process and disk limits.
 #[derive(Args, Clone, Default)]
 pub struct LimitArgs {
-    /// Cores it may use, and reserves
+    /// CPU limit and reservation, in cores
     #[arg(long, alias = "cpus", value_name = "CORES")]
     pub cpu: Option<Cpu>,
-    /// Cores that are reserved for it, when it may use more
+    /// CPU reservation in cores, if it should be lower than the limit
     #[arg(long, value_name = "CORES")]
     pub cpu_reservation: Option<Cpu>,
-    /// Processor time in microseconds that it may use in each period, instead of --cpu
+    /// CPU time in microseconds that the container may use per period; an alternative to --cpu
     #[arg(long, value_name = "MICROSECONDS", conflicts_with = "cpu", allow_negative_numbers = true)]
     pub cpu_quota: Option<i64>,
-    /// Length of a period for --cpu-quota, in microseconds; 100000 when absent
+    /// Length of the period for --cpu-quota, in microseconds (default: 100000)
     #[arg(long, value_name = "MICROSECONDS", requires = "cpu_quota", value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
     pub cpu_period: Option<u32>,
-    /// Its weight when processor time is short; 1024 when absent
+    /// Relative CPU weight under contention (default: 1024)
     #[arg(short = 'c', long, value_name = "WEIGHT")]
     pub cpu_shares: Option<u32>,
-    /// Cores it may run on: 0-2,5
+    /// CPU cores that the container may use, such as 0-2,5
     #[arg(long, value_name = "CORES")]
     pub cpuset_cpus: Option<String>,
-    /// Memory nodes its memory is taken from: 0-1
+    /// NUMA memory nodes that the container may use, such as 0-1
     #[arg(long, value_name = "NODES")]
     pub cpuset_mems: Option<String>,
-    /// Memory it may use, and reserves
+    /// Memory limit and reservation
     #[arg(short, long, value_name = "SIZE")]
     pub memory: Option<Bytes>,
-    /// Memory that is reserved for it, when it may use more
+    /// Memory reservation, if it should be lower than the limit
     #[arg(long, value_name = "SIZE")]
     pub memory_reservation: Option<Bytes>,
-    /// Memory and swap space together; -1 for as much as there is
+    /// Limit for memory plus swap; -1 for unlimited swap
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     pub memory_swap: Option<Swap>,
-    /// How readily it is swapped out: 0, not at all, to 100
+    /// Tendency to swap the container's memory, from 0 (never) to 100
     #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = clap::value_parser!(i8).range(-1..=100))]
     pub memory_swappiness: Option<i8>,
-    /// Let it wait for memory, instead of ending it, when it needs more than it may use
+    /// At the memory limit, make processes wait for memory instead of killing them
     #[arg(long)]
     pub oom_kill_disable: bool,
-    /// Processes and threads it may have
+    /// Maximum number of processes and threads
     #[arg(long, alias = "pids-limit", value_name = "COUNT", allow_negative_numbers = true)]
     pub pids: Option<i64>,
-    /// Room on disk for what it changes and logs, volumes excepted: size=2G. With more it is stopped, and says why
+    /// Disk space limit for the container's own files and logs, without volumes, such as size=2G. A container that exceeds it is
+    /// stopped
     #[arg(long, value_name = "size=SIZE")]
     pub storage_opt: Option<StorageArg>,
     #[command(flatten)]
@@ -58,10 +59,10 @@ pub struct LimitArgs {
 }
 
 impl LimitArgs {
-    /// As the API wants them.
+    /// Converts the flags to the API type.
     pub fn limits(&self) -> Limits {
         Limits {
-            // Docker's 0 is no limit.
+            // As in Docker, 0 means no limit.
             memory: self.memory.filter(|memory| memory.0 != 0),
             cpu: self.cpu.or_else(|| self.quota()),
             pids: self.pids.map(pids_limit),
@@ -69,11 +70,11 @@ impl LimitArgs {
             memory_reservation: self.memory_reservation,
             cpu_reservation: self.cpu_reservation,
             swap: self.memory_swap,
-            // Docker's 0 is its default.
+            // As in Docker, 0 means the default.
             cpu_shares: self.cpu_shares.filter(|shares| *shares != 0),
             cpuset: self.cpuset_cpus.clone().filter(|set| !set.is_empty()),
             memory_nodes: self.cpuset_mems.clone().filter(|set| !set.is_empty()),
-            // Docker's -1 is the server's own.
+            // As in Docker, -1 means the server's setting.
             swappiness: self.memory_swappiness.and_then(|percent| u8::try_from(percent).ok()),
             waits_for_memory: self.oom_kill_disable,
             disks: self.disks.disks(),
@@ -87,9 +88,9 @@ impl LimitArgs {
     }
 }
 
-/// -1 is docker's word for as many as the kernel has numbers for.
+/// Converts the value of `--pids`. As in Docker, -1 means unlimited, which becomes the kernel's maximum.
 fn pids_limit(count: i64) -> u32 {
-    /// `PID_MAX_LIMIT` (linux/threads.h).
+    /// The kernel's `PID_MAX_LIMIT` (linux/threads.h).
     const PID_MAX_LIMIT: u32 = 1 << 22;
     if count < 0 { PID_MAX_LIMIT } else { u32::try_from(count).unwrap_or(PID_MAX_LIMIT) }
 }

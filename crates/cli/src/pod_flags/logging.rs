@@ -1,29 +1,29 @@
-//! Docker's flags about logs. Roost keeps them itself, in files of its own, which `roost logs` reads wherever they are.
+//! Docker's logging flags. Roost stores logs in its own files, which `roost logs` reads from any server.
 
 use crate::output::message;
 use api::{Bytes, Error, Result, spec::Logging};
 use clap::Args;
 use std::str::FromStr;
 
-/// How its log is kept.
+/// The flags that control how a container's log is stored.
 #[derive(Args, Clone, Default)]
 pub struct LoggingArgs {
-    /// json-file or local: its log is kept; journald: it also goes to the server's journal; none: it is not kept
+    /// Log driver: json-file or local to store the log, journald to also send it to the server's journal, none to discard it
     #[arg(long, value_name = "DRIVER")]
     pub log_driver: Option<DriverArg>,
-    /// Size of its log's files, and how many are kept: max-size=10M, max-file=3; its identifier in the journal: tag=web
+    /// Log option: max-size=10M and max-file=3 for the size and number of log files, tag=web for the identifier in the journal
     #[arg(long, value_name = "KEY=VALUE")]
     pub log_opt: Vec<OptionArg>,
 }
 
-/// A log driver, as docker calls it.
+/// The value of `--log-driver`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverArg {
-    /// Roost's own log.
+    /// Stores the output in Roost's log files.
     Files,
-    /// Roost's own log, and the server's journal.
+    /// Stores the output in Roost's log files and in the server's journal.
     Journald,
-    /// None.
+    /// Discards the output.
     Off,
 }
 
@@ -41,23 +41,23 @@ impl FromStr for DriverArg {
     }
 }
 
-/// An option of a log driver.
+/// One `--log-opt` option.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OptionArg {
-    /// Largest size of a file; none: as large as it gets, which is Roost's own limit.
+    /// The maximum size of a log file. `None` is Docker's "unlimited", for which Roost's own limit applies.
     Size(Option<Bytes>),
-    /// How many there are.
+    /// The number of log files to keep.
     Files(u32),
-    /// Its identifier in the journal.
+    /// The container's identifier in the journal.
     Tag(String),
-    /// It changes nothing here.
+    /// A Docker option that Roost accepts but ignores.
     Ignored(String),
 }
 
 impl FromStr for OptionArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        /// What else docker's own two drivers take, about how lines look and when they are written.
+        /// The remaining options of Docker's `json-file` and `local` drivers, which control line format and buffering.
         const IGNORED_OPTIONS: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
         let wrong = || Error::usage(format!("{text:?} is not an option of logs: use max-size=10M or max-file=3"));
         let (key, value) = text.split_once('=').ok_or_else(wrong)?;
@@ -73,7 +73,7 @@ impl FromStr for OptionArg {
 }
 
 impl LoggingArgs {
-    /// As the API wants it.
+    /// Converts the flags to the API type, and warns about options that have no effect.
     pub fn logging(&self) -> Logging {
         let journald = self.log_driver == Some(DriverArg::Journald);
         let mut logging = Logging { off: self.log_driver == Some(DriverArg::Off), journald, ..Logging::default() };

@@ -1,4 +1,4 @@
-//! The flags that say what a container is like, for `run`, `create` and jobs.
+//! The flags that define a container's pod template, shared by `run`, `create` and `job add`.
 
 mod block_io;
 mod environment;
@@ -31,23 +31,23 @@ pub use security::{SecurityArg, rights_from_options as rights};
 pub use single_choice::parse_isolation;
 use std::str::FromStr;
 
-/// Flags that say what a container is like.
+/// The flags that define a container's pod template.
 #[derive(Args, Clone, Default)]
 pub struct TemplateArgs {
-    /// Lead a port of the server to the container: 8080:80, 53:53/udp, 8000-8010:8000-8010
+    /// Publish a container port on the server: 8080:80, 53:53/udp, 8000-8010:8000-8010
     #[arg(short, long = "publish", value_name = "HOST:PORT")]
     pub publish: Vec<PortsArg>,
     #[command(flatten)]
     pub environment: EnvironmentArgs,
-    /// Mount a volume by its name, or a directory of the server: data:/in/container, /on/server:/in/container[:ro]
+    /// Mount a named volume or a directory of the server: data:/in/container, /on/server:/in/container[:ro]
     #[arg(short, long = "volume", value_name = "FROM:TO")]
     pub volume: Vec<MountArg>,
-    /// The same in words: type=bind,source=/on/server,target=/in/container,readonly
+    /// Like --volume, in key=value form: type=bind,source=/on/server,target=/in/container,readonly
     #[arg(long, value_name = "KEY=VALUE,…", value_parser = MountArg::from_mount_flag)]
     pub mount: Vec<MountArg>,
     #[command(flatten)]
     pub given: projected_files::ProjectedFileArgs,
-    /// Start it when this container or job is healthy, or as far as is said: db, db:started, import:completed
+    /// Wait to start until this container or job is healthy, or in the given state: db, db:started, import:completed
     #[arg(long, value_name = "NAME[:STATE]")]
     pub after: Vec<start_order::AfterArg>,
     #[command(flatten)]
@@ -58,24 +58,24 @@ pub struct TemplateArgs {
     /// Directory to run in
     #[arg(short, long, value_name = "DIR")]
     pub workdir: Option<String>,
-    /// Program to run instead of the image's
+    /// Program to run instead of the image's entrypoint
     #[arg(long, value_name = "PROGRAM")]
     pub entrypoint: Option<String>,
     #[command(flatten)]
     pub health: health::HealthArgs,
-    /// Longest wait for its last connections when it is replaced
+    /// Maximum time to wait for open connections to close when the container is replaced
     #[arg(long, value_name = "DURATION")]
     pub drain_timeout: Option<Span>,
-    /// Time a stop may take before it is killed
+    /// Time to wait for the container to stop before it is killed
     #[arg(long, value_name = "DURATION")]
     pub stop_timeout: Option<Span>,
-    /// What happens when its program ends: no, on-failure[:COUNT], always, unless-stopped
+    /// Restart policy for when the container exits: no, on-failure[:COUNT], always, unless-stopped
     #[arg(long, value_name = "POLICY")]
     pub restart: Option<RestartArg>,
-    /// app or system; when absent what the image is, and app when a command is given
+    /// Type of the container (default: the image's type, or app if a command is given)
     #[arg(long = "type", value_enum)]
     pub kind: Option<KindArg>,
-    /// Root file system cannot be written
+    /// Make the container's root file system read-only
     #[arg(long)]
     pub read_only: bool,
     #[command(flatten)]
@@ -94,7 +94,8 @@ pub struct TemplateArgs {
     pub unneeded: IgnoredFlags<RunFlagSet>,
 }
 
-/// A restart policy as docker writes it. A container that somebody stopped stays stopped whatever its policy, so `unless-stopped` is `always`.
+/// A restart policy in Docker's syntax, with the optional retry limit. `unless-stopped` equals `always`, because a container that
+/// a user stopped stays stopped under every policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestartArg(pub Restart, pub Option<u32>);
 
@@ -117,7 +118,7 @@ impl FromStr for RestartArg {
     }
 }
 
-/// Kinds of containers.
+/// The container types that `--type` accepts.
 #[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
 pub enum KindArg {
     App,
@@ -125,7 +126,7 @@ pub enum KindArg {
 }
 
 impl TemplateArgs {
-    /// The template these flags describe.
+    /// Builds the pod template that these flags describe.
     pub fn template(&self, image: &str, command: Vec<String>) -> Result<PodTemplate> {
         self.unneeded.report()?;
         let RestartArg(restart, restarts_max) = self.restart.unwrap_or(RestartArg(Restart::No, None));

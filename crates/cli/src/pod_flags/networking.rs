@@ -1,4 +1,4 @@
-//! Flags about a container's network, its names, and what it shares with its server.
+//! The flags for a container's networks, DNS settings, and the namespaces that it shares with its server.
 
 use api::{
     Error, Name, Result,
@@ -7,53 +7,53 @@ use api::{
 use clap::{Args, ValueEnum};
 use std::{net::IpAddr, str::FromStr};
 
-/// Network and names.
+/// The flags for networks, names and shared namespaces.
 #[derive(Args, Clone, Default)]
 pub struct NetworkingArgs {
-    /// Network to be in, instead of the cluster's: blue, name=blue,ip=10.9.0.5; none, or host for the server's own
+    /// Network to use instead of the default one: blue, name=blue,ip=10.9.0.5, none, or host for the server's network
     #[arg(long, alias = "net", value_name = "NAME")]
     pub network: Vec<NetworkArg>,
-    /// A further name that leads to it
+    /// An additional DNS name for the container
     #[arg(long, alias = "net-alias", value_name = "NAME")]
     pub network_alias: Vec<Name>,
-    /// Host name inside; its own name when absent
+    /// Host name inside the container (default: the container's name)
     #[arg(long, value_name = "NAME")]
     pub hostname: Option<String>,
-    /// Domain of its host name
+    /// Domain to append to the host name
     #[arg(long, value_name = "DOMAIN", requires = "hostname")]
     pub domainname: Option<String>,
-    /// A line of its /etc/hosts: db:10.0.0.7, or host-gateway for the server's address
+    /// Add an /etc/hosts entry, such as db:10.0.0.7; host-gateway stands for the server's address
     #[arg(long, value_name = "HOST:IP")]
     pub add_host: Vec<HostEntry>,
-    /// DNS server to use instead of the cluster's, which knows the names of containers
+    /// DNS server to use instead of the cluster's, which resolves container names
     #[arg(long, value_name = "IP")]
     pub dns: Vec<IpAddr>,
     /// Search domain to use instead of the cluster's
     #[arg(long, value_name = "DOMAIN")]
     pub dns_search: Vec<String>,
-    /// An option of resolv.conf: ndots:2
+    /// An option for resolv.conf, such as ndots:2
     #[arg(long, alias = "dns-opt", value_name = "OPTION")]
     pub dns_option: Vec<String>,
-    /// host: it sees all processes of the server
+    /// PID namespace; with host, the container sees all processes of the server
     #[arg(long, value_enum, value_name = "MODE")]
     pub pid: Option<NamespaceMode>,
-    /// host: it shares memory with the processes of the server
+    /// IPC namespace; with host, the container shares memory with the server's processes
     #[arg(long, value_enum, value_name = "MODE")]
     pub ipc: Option<NamespaceMode>,
-    /// host: its host name is the server's
+    /// UTS namespace; with host, the container has the server's host name
     #[arg(long, value_enum, value_name = "MODE")]
     pub uts: Option<NamespaceMode>,
-    /// host: it sees the control groups of the server
+    /// Cgroup namespace; with host, the container sees the server's control groups
     #[arg(long, value_enum, value_name = "MODE")]
     pub cgroupns: Option<NamespaceMode>,
 }
 
-/// A network as typed. Docker's default network is the cluster's here.
+/// The value of `--network`. Docker's default network, `bridge`, means the cluster's default network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkArg {
-    /// One that is there without anybody having made it.
+    /// A built-in network: `default`, `none` or `host`.
     Mode(NetworkMode),
-    /// One that somebody has made.
+    /// A network that a user created.
     Named(Attachment),
 }
 
@@ -69,7 +69,7 @@ impl NetworkArg {
 impl FromStr for NetworkArg {
     type Err = Error;
 
-    /// A name, or docker's words: `name=blue,ip=10.9.0.5,alias=db`.
+    /// Parses a name, or Docker's key-value form: `name=blue,ip=10.9.0.5,alias=db`.
     fn from_str(text: &str) -> Result<Self> {
         if let Some(name) = text.strip_prefix("container:") {
             return Err(Error::usage("containers do not share an address here")
@@ -94,18 +94,18 @@ impl FromStr for NetworkArg {
     }
 }
 
-/// Whose a namespace is.
+/// Whether a namespace is private to the container or shared with the server.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum NamespaceMode {
-    /// The container's own
+    /// The container has its own namespace
     #[value(alias = "shareable", alias = "none")]
     Private,
-    /// The server's
+    /// The container shares the server's namespace
     Host,
 }
 
 impl NetworkingArgs {
-    /// The networks it is in: those that are named, else the cluster's.
+    /// Returns the network mode and the named networks. Without `--network`, the container is in the default network.
     pub fn networks(&self) -> Result<(NetworkMode, Vec<Attachment>)> {
         let modes: Vec<NetworkMode> = self.network.iter().filter_map(NetworkArg::mode).collect();
         let named = self.network.iter().filter_map(|network| match network {
@@ -120,7 +120,7 @@ impl NetworkingArgs {
         }
     }
 
-    /// Its names.
+    /// Returns the host name, aliases and DNS settings.
     pub fn naming(&self) -> DnsOptions {
         let hostname = self.hostname.clone();
         DnsOptions {
@@ -134,7 +134,7 @@ impl NetworkingArgs {
         }
     }
 
-    /// What it shares with its server.
+    /// Returns the namespaces that the container shares with its server.
     pub fn shared(&self) -> HostNamespaces {
         let host = |own: Option<NamespaceMode>| own == Some(NamespaceMode::Host);
         HostNamespaces { pid: host(self.pid), ipc: host(self.ipc), uts: host(self.uts), cgroups: host(self.cgroupns) }

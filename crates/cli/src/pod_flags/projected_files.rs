@@ -1,4 +1,4 @@
-//! Flags for files that a container is given: configs and secrets.
+//! The flags that project configs and secrets into a container as files.
 
 use api::{
     Error, Name, Result,
@@ -7,60 +7,60 @@ use api::{
 use clap::Args;
 use std::str::FromStr;
 
-/// Files from the cluster.
+/// The flags for a container's projected files.
 #[derive(Args, Clone, Default)]
 pub struct ProjectedFileArgs {
-    /// Give it a config as a file, at /NAME when no place is said: nginx:/etc/nginx/nginx.conf
+    /// Mount a config as a file, such as nginx:/etc/nginx/nginx.conf (default path: /NAME)
     #[arg(long, value_name = "NAME[:PATH]", value_parser = FileArg::config)]
     pub config: Vec<FileArg>,
-    /// Give it a secret as a file, at /run/secrets/NAME when no place is said: db-password
+    /// Mount a secret as a file, such as db-password (default path: /run/secrets/NAME)
     #[arg(long, value_name = "NAME[:PATH]", value_parser = FileArg::secret)]
     pub secret: Vec<FileArg>,
-    /// What it is told when one of these has changed: signal:HUP, exec:nginx -s reload, restart; nothing when absent
+    /// Action when a mounted config or secret changes: signal:HUP, exec:nginx -s reload, or restart (default: no action)
     #[arg(long, value_name = "WHAT")]
     pub on_change: Option<OnChangeArg>,
 }
 
 impl ProjectedFileArgs {
-    /// The files, configs first.
+    /// Returns the projected files, configs first.
     pub fn files(&self) -> Vec<ProjectedFile> {
         self.config.iter().chain(&self.secret).map(|FileArg(file)| file.clone()).collect()
     }
 }
 
-/// Changes to the files of a job, as in `docker service update`.
+/// The flags that change a job's projected files, as in `docker service update`.
 #[derive(Args)]
 pub struct ProjectedFileChanges {
     /// Add a config as a file, by default at /NAME
     #[arg(long, alias = "config", value_name = "NAME[:PATH]", value_parser = FileArg::config)]
     config_add: Vec<FileArg>,
-    /// Take a config away
+    /// Remove a config from the job
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<Name>,
     /// Add a secret as a file, by default at /run/secrets/NAME
     #[arg(long, alias = "secret", value_name = "NAME[:PATH]", value_parser = FileArg::secret)]
     secret_add: Vec<FileArg>,
-    /// Take a secret away
+    /// Remove a secret from the job
     #[arg(long, value_name = "NAME")]
     secret_rm: Vec<Name>,
 }
 
 impl ProjectedFileChanges {
-    /// The new files.
+    /// Returns the files to add.
     pub fn added(&self) -> Vec<ProjectedFile> {
         self.config_add.iter().chain(&self.secret_add).map(|FileArg(file)| file.clone()).collect()
     }
 
-    /// The configs and secrets that go.
+    /// Returns the configs and secrets to remove.
     pub fn removed(&self) -> Vec<Source> {
         self.config_rm.iter().cloned().map(Source::Config).chain(self.secret_rm.iter().cloned().map(Source::Secret)).collect()
     }
 }
 
-/// Who may read a file when nothing is said, as with docker.
+/// The default mode of a projected file, the same as in Docker.
 const DEFAULT_MODE: u32 = 0o444;
 
-/// A file as typed: a name, a name and a place, or docker's words `source=…,target=…,uid=…,gid=…,mode=0440`.
+/// The value of `--config` or `--secret`: `NAME`, `NAME:PATH`, or Docker's `source=…,target=…,uid=…,gid=…,mode=0440`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileArg(ProjectedFile);
 
@@ -81,14 +81,14 @@ impl FileArg {
             text.split(',').try_for_each(|pair| said.set_field(pair))?;
         }
         let name = Name::parse(kind, said.name)?;
-        // A place that is no path is below the usual folder, as with docker.
+        // As in Docker, a relative target is placed in the default directory.
         let place = said.target.unwrap_or(name.as_str());
         let path = if place.starts_with('/') { place.to_owned() } else { format!("{default_dir}{place}") };
         Ok(Self(ProjectedFile { path, from: source(name), mode: said.mode, uid: said.uid, gid: said.gid }))
     }
 }
 
-/// What the words of a flag say.
+/// The fields parsed from the value of `--config` or `--secret`.
 #[derive(Default)]
 struct FileFields<'a> {
     name: &'a str,
@@ -117,7 +117,7 @@ impl<'a> FileFields<'a> {
     }
 }
 
-/// What a container is told, as typed.
+/// The value of `--on-change`: how a container is notified when a projected file changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OnChangeArg(pub OnChange);
 

@@ -1,4 +1,4 @@
-//! Flags about what a container may do beyond its own walls.
+//! The flags for a container's capabilities, devices and security options.
 
 use api::{
     Error, Result,
@@ -7,41 +7,41 @@ use api::{
 use clap::{Args, ValueEnum};
 use std::str::FromStr;
 
-/// Rights. `--privileged` is a flag of system containers too, and stands with those.
+/// The security flags. `--privileged` is defined in `SystemArgs`, because system containers use it too.
 #[derive(Args, Clone, Default)]
 pub struct SecurityFlags {
-    /// Give it a capability beside the default ones: NET_ADMIN, or ALL
+    /// Add a Linux capability to the default ones, such as NET_ADMIN, or ALL
     #[arg(long, value_name = "NAME")]
     pub cap_add: Vec<String>,
-    /// Take a capability from it: CHOWN, or ALL
+    /// Drop a Linux capability, such as CHOWN, or ALL
     #[arg(long, value_name = "NAME")]
     pub cap_drop: Vec<String>,
-    /// Give it a device of the server: /dev/fuse, /dev/sda:/dev/xvda:rw, or by its description: nvidia.com/gpu=0
+    /// Add a device of the server: /dev/fuse, /dev/sda:/dev/xvda:rw, or a CDI name such as nvidia.com/gpu=0
     #[arg(long, value_name = "PATH")]
     pub device: Vec<DeviceArg>,
-    /// Give it graphics cards that are described in /etc/cdi: all, 2, device=0
+    /// Add GPUs that are described in /etc/cdi: all, a count such as 2, or device=0
     #[arg(long, value_name = "WHICH")]
     pub gpus: Option<GpusArg>,
-    /// Let it use devices by their numbers, which it makes files of itself: 'c 42:* rmw'
+    /// Allow access to devices by number, such as 'c 42:* rmw'; the container creates the device files itself
     #[arg(long, value_name = "RULE")]
     pub device_cgroup_rule: Vec<DeviceRule>,
-    /// A further group of its user
+    /// Add the container's user to a supplementary group
     #[arg(long, value_name = "GROUP")]
     pub group_add: Vec<String>,
-    /// no-new-privileges[=false], seccomp=unconfined, systempaths=unconfined
+    /// Security option: no-new-privileges[=false], seccomp=unconfined or systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     pub security_opt: Vec<SecurityArg>,
-    /// Root inside is nobody outside; with =host, it is root
+    /// Use a user namespace, so that root in the container is unprivileged on the server; =host turns this off
     #[arg(long, value_enum, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "private")]
     pub userns: Option<UsernsMode>,
 }
 
-/// A device by its path, or by the name that a description has for it.
+/// The value of `--device`: a path, or a Container Device Interface (CDI) name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceArg {
-    /// A file of the server.
+    /// A device file on the server.
     Path(Device),
-    /// Kind and name.
+    /// A CDI name, such as `nvidia.com/gpu=0`.
     Named(String),
 }
 
@@ -62,11 +62,11 @@ impl DeviceArg {
     }
 }
 
-/// Graphics cards as docker asks for them: `all`, `2`, `device=0,1`, `"device=0",capabilities=utility`.
+/// The value of `--gpus` in Docker's syntax: `all`, `2`, `device=0,1` or `"device=0",capabilities=utility`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GpusArg(Vec<String>);
 
-/// More cards are in no server.
+/// The largest GPU count that `--gpus` accepts. No server has more.
 const MAX_GPUS: u32 = 64;
 
 impl FromStr for GpusArg {
@@ -87,13 +87,13 @@ impl FromStr for GpusArg {
                     key = own;
                     value
                 }
-                // The list that a key began goes on.
+                // A word without `=` continues the previous key's list.
                 None => word,
             };
             match key {
                 "count" => names.extend(count(value)?),
                 "device" if !value.is_empty() => names.push(value.to_owned()),
-                // What can be done with a card is in its description.
+                // Ignored: the CDI specification defines what a GPU can do.
                 "capabilities" | "driver" | "options" => {}
                 _ => return Err(wrong()),
             }
@@ -108,32 +108,32 @@ impl GpusArg {
     }
 }
 
-/// Whose users those of a container are.
+/// The modes that `--userns` accepts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum UsernsMode {
-    /// Its own
+    /// The container has its own user namespace
     Private,
-    /// The server's
+    /// The container uses the server's user ids
     Host,
 }
 
-/// A security option as docker writes it.
+/// One `--security-opt` option, in Docker's syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityArg {
-    /// Whether programs may give their callers more rights.
+    /// Whether programs may gain privileges, for example through setuid.
     NewPrivileges(bool),
-    /// No system call filter.
+    /// Disables the system call filter.
     Unfiltered,
-    /// Nothing of `/proc` and `/sys` hidden.
+    /// Leaves all of `/proc` and `/sys` visible.
     Unmasked,
-    /// It names a mechanism that is not used here, and asks for less of it.
+    /// An option without effect, such as one that relaxes AppArmor or SELinux, which Roost does not use.
     Ignored,
 }
 
 impl FromStr for SecurityArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        // Older lines have a colon.
+        // Docker's older syntax uses a colon.
         let (key, value) = text.split_once(['=', ':']).unwrap_or((text, "true"));
         match (key, value) {
             ("no-new-privileges", "true") => Ok(Self::NewPrivileges(false)),
@@ -153,7 +153,7 @@ impl FromStr for SecurityArg {
 }
 
 impl SecurityFlags {
-    /// As the API wants them.
+    /// Converts the flags to the API type.
     pub fn rights(&self) -> Privileges {
         Privileges {
             add: self.cap_add.iter().map(|name| normalise_capability(name)).collect(),
@@ -166,13 +166,13 @@ impl SecurityFlags {
         }
     }
 
-    /// Root inside is nobody outside.
+    /// Whether the container gets its own user namespace.
     pub fn user_namespace(&self) -> bool {
         self.userns == Some(UsernsMode::Private)
     }
 }
 
-/// Rights that come of security options, of which the last of a kind counts.
+/// Converts security options to `Rights`. If an option is repeated, the last one wins.
 pub fn rights_from_options(options: &[SecurityArg]) -> Privileges {
     let last = |wanted: fn(&SecurityArg) -> Option<bool>| options.iter().filter_map(wanted).next_back().unwrap_or(false);
     Privileges {
@@ -186,7 +186,7 @@ pub fn rights_from_options(options: &[SecurityArg]) -> Privileges {
     }
 }
 
-/// `cap_net_admin` and `NET_ADMIN` are one.
+/// Normalises a capability's name, so that `cap_net_admin` becomes `NET_ADMIN`.
 fn normalise_capability(name: &str) -> String {
     let name = name.to_ascii_uppercase();
     name.strip_prefix("CAP_").unwrap_or(&name).to_owned()

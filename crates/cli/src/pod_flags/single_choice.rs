@@ -1,17 +1,17 @@
-//! What docker lets people choose, and what there is one of here: that one can be named, and any other is refused with what to do instead.
+//! Docker flags for which Roost supports only one value. That value is accepted, and any other is rejected with a hint.
 
 use clap::Args;
 
-/// Choices of one.
+/// The flags that accept only one value.
 #[derive(Args, Clone, Default)]
 pub struct SingleChoiceArgs {
-    /// Driver of its volumes: local, which makes them directories of its server
+    /// Volume driver; only local is supported, which stores volumes as directories on the server
     #[arg(long, value_name = "DRIVER", value_parser = parse_volume_driver)]
     pub volume_driver: Option<()>,
-    /// What runs it: runc, whose place Roost itself takes
+    /// Container runtime; only runc is accepted, and Roost's own runtime is used in its place
     #[arg(long, value_name = "NAME", value_parser = parse_runtime)]
     pub runtime: Option<()>,
-    /// How it is kept apart: default, the one way there is on Linux
+    /// Isolation technology; Linux supports only default
     #[arg(long, value_name = "KIND", value_parser = parse_isolation)]
     pub isolation: Option<()>,
 }
@@ -27,7 +27,7 @@ fn parse_runtime(text: &str) -> Result<(), String> {
     if matches!(text, "runc" | "io.containerd.runc.v2") { Ok(()) } else { Err(other()) }
 }
 
-/// The same for builds.
+/// Parses `--isolation`, which accepts only `default`. `roost build` uses this too.
 pub fn parse_isolation(text: &str) -> Result<(), String> {
     let other = || format!("there is no isolation {text:?} on Linux: leave it out");
     if text == "default" { Ok(()) } else { Err(other()) }

@@ -1,4 +1,4 @@
-//! What a container comes after, as typed.
+//! Parses `--after`, which makes a container wait for another one before it starts.
 
 use api::{
     Error, Name, Result,
@@ -6,7 +6,7 @@ use api::{
 };
 use std::str::FromStr;
 
-/// A container or job, and how far it has to be: `db`, `db:started`.
+/// The value of `--after`: a container or job and the state to wait for, as in `db` or `db:started`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AfterArg(pub StartDependency);
 

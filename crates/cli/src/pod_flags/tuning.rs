@@ -1,4 +1,4 @@
-//! Docker's finer flags about how the kernel treats a container's programs.
+//! Docker's process and kernel tuning flags: `--init`, `--ulimit`, `--sysctl`, `--tmpfs` and others.
 
 use crate::parser::values::PairArg;
 use api::{
@@ -7,34 +7,34 @@ use api::{
 };
 use clap::Args;
 
-/// Settings of its programs.
+/// The process and kernel tuning flags.
 #[derive(Args, Clone, Default)]
 pub struct TuningArgs {
-    /// A small init is its first process: it passes signals on and clears up after children
+    /// Run a small init as the first process, which forwards signals and reaps child processes
     #[arg(long)]
     pub init: bool,
-    /// Signal that asks it to stop, instead of the image's
+    /// Signal that stops the container, instead of the image's
     #[arg(long, value_name = "SIGNAL")]
     pub stop_signal: Option<String>,
-    /// Size of /dev/shm; 64M when absent
+    /// Size of /dev/shm (default: 64M)
     #[arg(long, value_name = "SIZE")]
     pub shm_size: Option<Bytes>,
-    /// Whom the kernel ends first when memory runs out: -1000, last, to 1000, first
+    /// Adjust the container's out-of-memory score, from -1000 (killed last) to 1000 (killed first)
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
     pub oom_score_adj: Option<i16>,
-    /// A limit of each of its processes: nofile=1024:4096
+    /// Set a ulimit for the container's processes, such as nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     pub ulimit: Vec<UlimitArg>,
-    /// A kernel parameter of its own: net.core.somaxconn=1024
+    /// Set a kernel parameter in the container, such as net.core.somaxconn=1024
     #[arg(long, value_name = "KEY=VALUE")]
     pub sysctl: Vec<PairArg>,
-    /// A file system in memory: /run, /tmp:size=64m,mode=1777
+    /// Mount an in-memory file system: /run, /tmp:size=64m,mode=1777
     #[arg(long, value_name = "DIR[:OPTIONS]")]
     pub tmpfs: Vec<String>,
 }
 
 impl TuningArgs {
-    /// As the API wants them.
+    /// Converts the flags to the API type.
     pub fn tuning(&self) -> Tuning {
         let tmpfs = |text: &String| {
             text.split_once(':').map_or((text.clone(), String::new()), |(at, with)| (at.to_owned(), with.to_owned()))

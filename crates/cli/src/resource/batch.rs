@@ -1,9 +1,10 @@
-//! Several things asked for at once: each is tried, each "no" is said, and the first one gives the exit code.
+//! Error handling for commands that act on several objects: every object is tried, every error is printed, and the first error
+//! determines the exit code.
 
 use crate::output::message;
 use api::{Kind, Result};
 
-/// How it goes so far.
+/// Accumulates the exit code of a command that acts on several objects.
 #[derive(Default)]
 pub struct Batch {
     first_error_code: Option<u8>,
@@ -11,7 +12,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// What one of them came to; none when it was refused, which is said here. Only Ctrl-C ends the whole.
+    /// Returns the value of a successful result. Prints and records an error, and returns `None` for it. Only an interruption
+    /// (Ctrl-C) is propagated, which aborts the batch.
     pub fn record<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
         match outcome {
             Ok(value) => Ok(Some(value)),
@@ -24,13 +26,13 @@ impl Batch {
         }
     }
 
-    /// The same for what has an exit code of its own, as dry runs have.
+    /// Like [`Self::record`], for an operation that returns its own exit code, such as a dry run. The highest code is kept.
     pub fn record_code(&mut self, outcome: Result<u8>) -> Result<()> {
         self.code = self.record(outcome)?.unwrap_or_default().max(self.code);
         Ok(())
     }
 
-    /// The exit code of all.
+    /// Returns the exit code of the first error, or else the highest recorded code.
     pub fn exit_code(&self) -> u8 {
         self.first_error_code.unwrap_or(self.code)
     }

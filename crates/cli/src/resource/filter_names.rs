@@ -1,4 +1,4 @@
-//! Checks the names that narrow a list. Without them, a typing error would look like an empty list.
+//! Checks that the names used to filter a list exist. Otherwise a typing error would look like an empty list.
 
 use crate::{output::ListArgs, parser::values::PairArg};
 use api::{Error, Kind, Result, Target, path, resource::RecordView, view::ServerView};
@@ -6,10 +6,10 @@ use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
 use wire::client::Client;
 
-/// Refuses `--filter server=TEXT` if no server's name contains the text.
+/// Rejects `--filter server=TEXT` if no server's name contains the text.
 pub async fn check_server_filter(client: &Client, args: &ListArgs) -> Result<()> {
     let filters = args.filter.iter().filter(|PairArg(column, _)| column.eq_ignore_ascii_case("server"));
-    // The column may list several servers, say "all", or have a dash for none.
+    // The column may list several servers, or contain "all", or a dash for none.
     for text in filters.flat_map(|PairArg(_, text)| text.split(',')).filter(|text| !matches!(*text, "all" | "-")) {
         // An agent that answers in place of the manager has no list of servers.
         let Ok(servers) = client.get::<Vec<ServerView>>(path::SERVERS).await else { return Ok(()) };
@@ -20,7 +20,8 @@ pub async fn check_server_filter(client: &Client, args: &ListArgs) -> Result<()>
     Ok(())
 }
 
-/// The jobs and containers that a `[server:]name[/slot]` stands for. It must be a container, a job, an instance or a managed service.
+/// Resolves `[server:]name[/slot]` to the names of the jobs and containers that it covers. Fails unless it names a container, a
+/// job, an instance or a managed service.
 pub async fn resolve_workload(client: &Client, text: &str) -> Result<BTreeSet<String>> {
     let Target { server, name, slot } = text.parse()?;
     let mut names = BTreeSet::from([name.to_string()]);

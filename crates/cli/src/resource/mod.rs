@@ -1,4 +1,5 @@
-//! What the commands of all nouns have in common: those of the list in [`api::noun`] are listed, shown, made, changed and deleted alike.
+//! Code shared by the commands for all resource kinds in [`api::noun`], which are listed, shown, created, changed and deleted in
+//! the same way.
 
 pub(crate) mod batch;
 pub(crate) mod filter_names;
@@ -24,13 +25,13 @@ use wire::client::Client;
 
 macro_rules! commands {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
-        /// Every noun, with the commands in its own file.
+        /// One subcommand per resource kind. Each is defined in the command module of the same name.
         #[derive(Subcommand)]
         pub enum ResourceCommand {
             $(#[command(subcommand, about = summary(Kind::$noun))] $noun(Deferred<crate::command::$word::Command>),)*
         }
 
-        /// Runs a command about one.
+        /// Runs the subcommand of a resource kind.
         pub async fn run(client: &Client, command: ResourceCommand) -> Result<u8> {
             match command { $(ResourceCommand::$noun(Deferred(command)) => crate::command::$word::run(client, command).await),* }
         }
@@ -38,7 +39,7 @@ macro_rules! commands {
 }
 api::resources!(commands);
 
-/// The description of a kind's commands in the top-level help.
+/// Returns the description of a resource kind's command in the top-level help.
 const fn summary(kind: Kind) -> &'static str {
     match kind {
         Kind::Backup => "Back up data on a schedule, test the backups, and restore from them",
@@ -57,31 +58,31 @@ const fn summary(kind: Kind) -> &'static str {
     }
 }
 
-/// Arguments that make or change one that is the content of a file.
+/// The arguments for creating or changing a resource whose value is the contents of a file.
 #[derive(Args)]
 pub struct ContentArgs {
-    /// Its name
+    /// Name of the config or secret
     pub name: Name,
-    /// A file of this machine; standard input when it is - or absent
+    /// A local file with the contents, or - for standard input (default: standard input)
     pub file: Option<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Arguments that show one.
+/// The arguments for showing one resource.
 #[derive(Args, Clone)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the resource to show
     pub name: Name,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// Arguments that delete some.
+/// The arguments for deleting resources.
 #[derive(Args, Clone)]
 pub struct DeleteArgs {
-    /// Their names
+    /// Names of the resources to delete
     #[arg(required = true)]
     pub names: Vec<Name>,
     #[command(flatten)]
@@ -97,12 +98,12 @@ const COLUMNS: &[Column<RecordView>] = &[
     wide("CREATED", |view| view.record.created.to_string()),
 ];
 
-/// Its path in the API.
+/// Returns the API path of a resource.
 pub fn resource_path(kind: Kind, name: &Name) -> String {
     format!("{}/{name}", path::resources(kind))
 }
 
-/// All records of some kinds.
+/// Fetches all resources of the given kinds.
 pub async fn fetch_all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView>> {
     let mut all = Vec::new();
     for kind in kinds {
@@ -111,12 +112,12 @@ pub async fn fetch_all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView
     Ok(all)
 }
 
-/// Lists those of a kind.
+/// Prints all resources of one kind, with the default columns.
 pub async fn list(client: &Client, kind: Kind, args: &ListArgs) -> Result<u8> {
     print_list::<RecordView>(client, &path::resources(kind), COLUMNS, args).await.map(|()| 0)
 }
 
-/// Prints the list at this path: once or, when it is watched, again whenever it changes.
+/// Prints the list at an API path. With `--watch`, prints it again whenever it changes.
 pub async fn print_list<T: Serialize + DeserializeOwned>(
     client: &Client,
     path: &str,
@@ -135,12 +136,12 @@ pub async fn print_list<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-/// Shows one.
+/// Prints one resource.
 pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
     output::print_object(client.get::<RecordView>(&resource_path(kind, &args.name)).await?, &[], args.output).map(|()| 0)
 }
 
-/// Deletes them, one after the other.
+/// Deletes the named resources one after the other, and returns the exit code.
 pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
     let mut all = crate::resource::batch::Batch::default();
     for name in &args.names {
@@ -149,16 +150,14 @@ pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8
     Ok(all.exit_code())
 }
 
-/// A noun that is meant.
+/// Identifies a resource by its kind and name.
 #[derive(Clone, Copy)]
 pub struct ResourceRef<'a> {
-    /// What it is.
     pub kind: Kind,
-    /// Which one.
     pub name: &'a Name,
 }
 
-/// Makes a new one.
+/// Creates a resource. Fails if it already exists.
 pub async fn add<S: Serialize + Sync>(
     client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,
@@ -169,7 +168,7 @@ pub async fn add<S: Serialize + Sync>(
     change.into().put(client, &path, spec).await
 }
 
-/// Changes one that is there.
+/// Replaces the spec of an existing resource.
 pub async fn set<S: Serialize + Sync>(
     client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,
@@ -181,9 +180,9 @@ pub async fn set<S: Serialize + Sync>(
     apply_change(client, Route::put(&path), spec, change.dry_run).await
 }
 
-/// The version and the spec of one, without what is secret in it.
+/// Fetches a resource's generation and spec. The spec's secret values are omitted.
 pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) -> Result<(u64, S)> {
-    /// As much of it as is looked at.
+    /// The fields of the response that are needed here.
     #[derive(Deserialize)]
     struct VersionedSpec<S> {
         generation: u64,
@@ -193,10 +192,11 @@ pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) 
     Ok((generation, spec))
 }
 
-/// Times a change is thought over again because somebody else was quicker.
+/// The maximum number of attempts at an edit that conflicts with concurrent changes.
 const MAX_EDIT_ATTEMPTS: u32 = 100;
 
-/// Changes something about one, whatever others change at the same time.
+/// Fetches a resource's spec, applies `edit` and stores the result. If another client changed the resource in between, retries
+/// after a random delay.
 pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,
@@ -211,7 +211,8 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
         tries += 1;
         match change.put(client, &path, &spec).await {
             Err(error) if error.kind == api::Kind::Conflict && tries < MAX_EDIT_ATTEMPTS => {
-                // Other conflicts, such as a port that is taken, stay however often they are tried.
+                // If the generation is unchanged, the conflict has another cause, such as a port in use, and a retry would not
+                // help.
                 if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {
                     return Err(error);
                 }
@@ -223,10 +224,10 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     }
 }
 
-/// Longest wait for what a noun comes to.
+/// The maximum time to wait for a resource's container to run.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Waits until the container runs that a noun comes to.
+/// Waits until the container that a resource expands to is running, and prints its summary.
 pub async fn wait_for_container(client: &Client, container: &Name) -> Result<()> {
     let watch = format!("{}/{container}?watch=true", path::CONTAINERS);
     let (view, _) = progress::wait_until(
@@ -242,7 +243,7 @@ pub async fn wait_for_container(client: &Client, container: &Name) -> Result<()>
     Ok(())
 }
 
-/// The unchanged bytes of a config or secret: those of a file, or of standard input when the file is `-` or absent.
+/// Reads the raw bytes of a config or secret from a file, or from standard input if the file is `-` or absent.
 pub fn read_content(file: Option<&str>) -> Result<Vec<u8>> {
     let bytes = crate::input::bytes(file.unwrap_or("-"))?;
     // A script that forgot the file has an empty standard input, and would empty the config or secret.

@@ -11,7 +11,7 @@ use clap::Args;
 use serde::Serialize;
 use wire::client::Client;
 
-/// The flag of commands that add backends.
+/// The `--allow-missing` flag of commands that add backends.
 #[derive(Args, Clone, Copy)]
 pub struct MissingArgs {
     /// Accept a backend whose job, container or service does not exist yet
@@ -20,16 +20,16 @@ pub struct MissingArgs {
 }
 
 impl MissingArgs {
-    /// The options of a change with this flag.
+    /// Combines this flag with `--dry-run`.
     pub const fn to_put_options(self, change: &DryRunArgs) -> PutOptions {
         PutOptions { dry_run: change.dry_run, allow_missing: self.allow_missing }
     }
 }
 
-/// How a record is sent.
+/// The options for sending a resource to the manager.
 #[derive(Clone, Copy)]
 pub struct PutOptions {
-    /// Only ask what would change.
+    /// Whether to only report what would change.
     pub dry_run: bool,
     allow_missing: bool,
 }
@@ -41,7 +41,8 @@ impl From<&DryRunArgs> for PutOptions {
 }
 
 impl PutOptions {
-    /// Puts a record at a path that has a query, prints the manager's warnings, and waits until names and routes have followed.
+    /// Sends a resource to `path`, which must already have a query string. Prints the manager's warnings, and waits until DNS
+    /// names and routes reflect the change.
     pub async fn put<S: Serialize + Sync>(self, client: &Client, path: &str, spec: &S) -> Result<u8> {
         let path = format!("{path}{}", if self.allow_missing { "&allow_missing=true" } else { "" });
         if self.dry_run {

@@ -1,4 +1,4 @@
-//! What the commands of shares and pools have in common.
+//! Code shared by `roost share` and `roost pool`: listing, showing, deleting, and waiting for a change.
 
 use super::ResourceRef;
 use crate::{
@@ -19,28 +19,27 @@ use clap::Args;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Longest wait for the servers to carry out a change.
+/// The maximum time to wait for the servers to apply a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(90);
-/// After this time the wait says what it waits for.
+/// How long to wait before printing the reason for the wait.
 const EXPLAIN_WAIT_AFTER: Duration = Duration::from_secs(8);
-/// Time between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the share or pool
     pub name: Name,
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// Their names
+    /// Names of the shares or pools
     #[arg(required = true)]
     pub names: Vec<Name>,
-    /// Also forget the volumes in them, if no container uses those
+    /// Also delete the records of the volumes stored in them, unless a container uses those volumes
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
@@ -84,7 +83,7 @@ const PART_COLUMNS: &[Column<PartHealth>] = &[
     column("STATE", |part| if part.fault.is_some() { "down" } else { "up" }.to_owned()),
 ];
 
-/// The driver of the volumes in a share or pool.
+/// Returns the volume driver of the share or pool with this name.
 pub async fn driver(client: &Client, name: &Name) -> Result<api::volume::Driver> {
     let all = resource::fetch_all(client, &Kind::SHARED).await?;
     let source = all.iter().find(|view| view.record.name == *name).and_then(|view| Source::from_spec(&view.record.spec));
@@ -140,7 +139,7 @@ async fn delete_one(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>
     Ok(code)
 }
 
-/// Waits until the servers have carried out a change. A dry run only passes its exit code on.
+/// Waits until the servers have applied a change, and returns `code`. A dry run returns immediately.
 pub async fn wait_until_applied(
     client: &Client,
     ResourceRef { kind, name }: ResourceRef<'_>,

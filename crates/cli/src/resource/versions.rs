@@ -1,4 +1,4 @@
-//! `set`, `history` and `rollback` of configs and secrets.
+//! The `set`, `history` and `rollback` subcommands that configs and secrets share.
 
 use super::ResourceRef;
 use crate::{
@@ -15,22 +15,22 @@ use clap::Args;
 use serde::Serialize;
 use wire::client::Client;
 
-/// Arguments of `history`.
+/// The arguments of `history`.
 #[derive(Args)]
 pub struct HistoryArgs {
-    /// Its name
+    /// Name of the config or secret
     pub name: Name,
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// Arguments of `rollback`.
+/// The arguments of `rollback`.
 #[derive(Args)]
 pub struct RollbackArgs {
-    /// Its name
+    /// Name of the config or secret
     pub name: Name,
-    /// The version to restore; the previous one when absent
+    /// The version to restore (default: the previous one)
     #[arg(value_name = "VERSION")]
     pub to: Option<u64>,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub async fn history(client: &Client, kind: Kind, args: &HistoryArgs) -> Result<
     output::list(all, COLUMNS, &ListArgs { output: args.output, ..ListArgs::default() }).map(|()| 0)
 }
 
-/// Restores one.
+/// Restores an earlier version of a config or secret, and checks that containers received it.
 pub async fn rollback(client: &Client, kind: Kind, args: &RollbackArgs) -> Result<u8> {
     let query = args.to.map(|version| format!("?version={version}")).unwrap_or_default();
     let path = format!("{}/rollback{query}", resource::resource_path(kind, &args.name));
@@ -57,13 +57,13 @@ pub async fn rollback(client: &Client, kind: Kind, args: &RollbackArgs) -> Resul
     if args.change.dry_run { Ok(code) } else { check_delivered(client, ResourceRef { kind, name: &args.name }).await }
 }
 
-/// Makes the next version.
+/// Stores a new version of a config or secret, and checks that containers received it.
 pub async fn set<S: Serialize + Sync>(client: &Client, which: ResourceRef<'_>, spec: &S, change: &DryRunArgs) -> Result<u8> {
     let code = resource::set(client, which, spec, change).await?;
     if change.dry_run { Ok(code) } else { check_delivered(client, which).await }
 }
 
-/// Fails if a running container has not taken in the newest version.
+/// Fails if a running container has not received the newest version.
 async fn check_delivered(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<u8> {
     let RecordView { undelivered, .. } = client.get(&resource::resource_path(kind, name)).await?;
     let Some((first, why)) = undelivered.first_key_value() else { return Ok(0) };

@@ -1,4 +1,4 @@
-//! A container run in the foreground: its program joined with this terminal, or with these pipes.
+//! Runs a container in the foreground, with its process attached to this terminal or to this command's standard streams.
 
 use crate::{
     command::lifecycle::wait_until_removed,
@@ -22,50 +22,51 @@ use http::Method;
 use std::{convert::Infallible, time::Duration};
 use wire::client::Client;
 
-/// Longest run in the foreground whose output is not seen any more: a week, after which only the watching ends.
+/// How long to wait for a foreground container to exit after its output stream has been lost: one week. After that the CLI stops
+/// waiting, and the container keeps running.
 const MAX_EXIT_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The way to a container's program.
+/// The flags for a container's console: its standard streams, terminal and signals.
 #[derive(Args, Clone)]
 pub struct ConsoleArgs {
-    /// Keep its standard input open: in the foreground it is this command's
+    /// Keep standard input open; in the foreground, connect it to this command's input
     #[arg(short, long)]
     pub interactive: bool,
-    /// Give it a terminal: in the foreground it is this one
+    /// Allocate a pseudo-terminal; in the foreground, connect it to this terminal
     #[arg(short, long)]
     pub tty: bool,
-    /// Keys that detach from it, instead of ctrl-p,ctrl-q
+    /// Key sequence for detaching (default: ctrl-p,ctrl-q)
     #[arg(long, value_name = "KEYS")]
     pub detach_keys: Option<DetachKeys>,
-    /// Show only this of it in the foreground, and send input: stdin, stdout, stderr
+    /// In the foreground, attach only to these streams: stdin, stdout, stderr
     #[arg(short, long, value_enum, value_name = "STREAM", action = ArgAction::Append)]
     pub attach: Vec<StreamArg>,
-    /// Whether signals to this command reach the program
+    /// Forward the signals that this command receives to the container (default: true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set, hide_default_value = true)]
     pub sig_proxy: bool,
 }
 
-/// A stream of a program.
+/// A standard stream of the container's process.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum StreamArg {
-    /// What it reads
+    /// Standard input
     #[value(name = "stdin", alias = "STDIN")]
     Input,
-    /// What it says
+    /// Standard output
     #[value(name = "stdout", alias = "STDOUT")]
     Output,
-    /// What it complains of
+    /// Standard error
     #[value(name = "stderr", alias = "STDERR")]
     Errors,
 }
 
 impl ConsoleArgs {
-    /// In the foreground a terminal can only be typed to where there is one.
+    /// Fails if `-it` is used without a local terminal. Applies to foreground runs.
     pub fn check(&self) -> Result<()> {
         if self.tty && self.interactive { terminal::require_tty() } else { Ok(()) }
     }
 
-    /// Gives the template's program what is asked for. `attended`: in the foreground.
+    /// Applies the console flags to the template's main container. `attended` is true for a foreground run.
     pub fn apply(&self, template: &mut PodTemplate, attended: bool) {
         let foreground = attended.then(|| Foreground { size: self.tty.then(terminal::size) });
         if let Some(main) = template.containers.first_mut() {
@@ -77,36 +78,36 @@ impl ConsoleArgs {
         self.interactive || self.attach.contains(&StreamArg::Input)
     }
 
-    /// Streams that are not to be shown, when only some are asked for.
+    /// Returns whether standard output and standard error are hidden, which happens when `--attach` names only other streams.
     fn muted(&self) -> [bool; 2] {
         [StreamArg::Output, StreamArg::Errors].map(|stream| !self.attach.is_empty() && !self.attach.contains(&stream))
     }
 }
 
-/// What a run in the foreground came to.
+/// The result of a foreground run.
 pub struct ForegroundResult {
-    /// Exit code of this command.
+    /// The exit code for the `roost` command.
     pub code: u8,
-    /// Its program has ended; else only the watching has.
+    /// Whether the container's process has exited. If false, the CLI only detached from it.
     pub ended: bool,
 }
 
-/// What runs in the foreground.
+/// A container that runs in the foreground.
 #[derive(Clone, Copy)]
 pub struct ForegroundContainer<'a> {
-    /// Of its container.
+    /// The container's name.
     pub name: &'a Name,
-    /// An application hears signals; a system is asked to stop.
+    /// Decides how signals are handled: an application container receives them, and a system container is stopped instead.
     pub kind: ContainerKind,
-    /// The way to it.
     pub console: &'a ConsoleArgs,
 }
 
-/// Signals to this command that are passed on in good faith. Whoever sends another one wants an end.
+/// The number of signals that are forwarded unchanged. Any further signal is sent as SIGKILL, because the user evidently wants
+/// the container to stop.
 const MAX_FORWARDED_SIGNALS: u32 = 2;
 
-/// Joins its program with this terminal or these pipes until it ends, and gives its exit code. Signals that would end this command go to the
-/// program, which may end in its own way.
+/// Attaches to the container's process until it exits, and returns its exit code. Signals that would end this command are
+/// forwarded to the process, so that it can shut down in its own way.
 pub async fn attach_until_exit(
     client: &Client,
     program: ForegroundContainer<'_>,
@@ -125,7 +126,8 @@ pub async fn attach_until_exit(
         Err(error) if console.interactive || console.tty => {
             Err(error.hint(format!("if {name} still runs, back to it: roost attach {name}")))
         }
-        // The way to its output broke off; how it ends is known all the same, unless it is removed with it.
+        // The output stream broke. The exit code can still be read from the container's state, unless the container is removed on
+        // exit.
         Err(error) => {
             message::note(&format!("the output of {name} is not shown any more: {error}"));
             let one = format!("{}/{name}", path::CONTAINERS);
@@ -139,7 +141,8 @@ pub async fn attach_until_exit(
     }
 }
 
-/// Not by the stream, where they would wait behind what the program does not read.
+/// Forwards this command's signals to the container. Uses separate API requests, because on the attach stream they would queue
+/// behind input that the process does not read.
 async fn forward_signals(
     client: &Client,
     ForegroundContainer { name, kind, .. }: ForegroundContainer<'_>,
@@ -185,7 +188,7 @@ async fn run_console(client: &Client, name: &Name, console: &ConsoleArgs) -> Res
     conversation.run(manner).await
 }
 
-/// Waits for its end without its output.
+/// Waits for the container to exit, without attaching to its output.
 async fn wait_for_exit(client: &Client, one: &str, name: &Name, timeout: Duration) -> Result<Option<ContainerView>> {
     let judge = |view: &ContainerView| match (view.phase, view.exit_code) {
         (Some(Phase::Exited | Phase::BackOff), Some(_)) => WaitState::Reached,
@@ -197,10 +200,11 @@ async fn wait_for_exit(client: &Client, one: &str, name: &Name, timeout: Duratio
         .map(|(view, _)| view)
 }
 
-/// Longest wait for something to be gone that nobody waits for any more.
+/// The maximum time to wait for an abandoned container to be removed.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A run that comes to nothing leaves nothing that runs: what goes with its program is removed, and the rest is stopped and kept.
+/// Cleans up after a foreground run that failed or was interrupted, so that nothing keeps running. Removes the container if
+/// `remove` is set; otherwise stops it and keeps it.
 pub async fn abort_run(client: &Client, name: &Name, remove: bool) {
     let one = format!("{}/{name}", path::CONTAINERS);
     let Ok(view) = client.get::<ContainerView>(&one).await else { return };
@@ -213,8 +217,8 @@ pub async fn abort_run(client: &Client, name: &Name, remove: bool) {
     }
 }
 
-/// Exit code of what could not be started, as a shell has it: 127, its program is not there; 126, it cannot be executed; 125, anything
-/// before that. None: that is not what went wrong.
+/// Returns the shell-style exit code for a container that failed to start: 127 if its program was not found, 126 if it cannot be
+/// executed, and 125 for any earlier failure. Returns `None` if the container did not fail to start.
 pub async fn start_failure_code(client: &Client, name: &Name) -> Option<u8> {
     const SETUP_FAILED: u8 = 125;
     let view = client.get::<ContainerView>(&format!("{}/{name}", path::CONTAINERS)).await.ok()?;

@@ -1,4 +1,4 @@
-//! The terminal that is typed at: raw while a program elsewhere has it, and afterwards as it was; its size; the keys that detach.
+//! Controls the user's terminal: raw mode for interactive sessions, the window size, and the detach key sequence.
 
 pub mod foreground;
 pub mod interrupt;
@@ -8,16 +8,17 @@ use api::{Error, Result};
 use nix::sys::termios;
 use std::{io::IsTerminal, str::FromStr};
 
-/// Ctrl-P, the first of the keys that detach.
+/// The first key of the default detach sequence.
 const CTRL_P: u8 = 0x10;
-/// Ctrl-Q, the second.
+/// The second key of the default detach sequence.
 const CTRL_Q: u8 = 0x11;
 
-/// Passes every key on as a byte until it is dropped, which puts the terminal back as it was.
+/// A guard that restores the terminal's previous mode when it is dropped.
 pub struct ModeGuard(termios::Termios);
 
 impl ModeGuard {
-    /// None: standard input is no terminal.
+    /// Switches the terminal to raw mode, in which every key is passed on unprocessed. Returns `None` if standard input is not a
+    /// terminal.
     pub fn raw() -> Option<Self> {
         let stdin = std::io::stdin();
         let before = termios::tcgetattr(&stdin).ok()?;
@@ -29,7 +30,7 @@ impl ModeGuard {
 }
 
 impl ModeGuard {
-    /// Lines as ever, but nothing of them is shown.
+    /// Turns off echo but keeps line editing, for reading passwords. Returns `None` if standard input is not a terminal.
     pub fn no_echo() -> Option<Self> {
         let stdin = std::io::stdin();
         let before = termios::tcgetattr(&stdin).ok()?;
@@ -46,12 +47,12 @@ impl Drop for ModeGuard {
     }
 }
 
-/// Somebody types at it.
+/// Whether standard input is a terminal.
 pub fn is_interactive() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Refuses `-t` where there is no terminal to pass on.
+/// Fails if standard input is not a terminal, which `-t` requires.
 pub fn require_tty() -> Result<()> {
     if is_interactive() {
         return Ok(());
@@ -61,7 +62,7 @@ pub fn require_tty() -> Result<()> {
 
 nix::ioctl_read_bad!(window_size, nix::libc::TIOCGWINSZ, nix::libc::winsize);
 
-/// Its columns and rows; what terminals had when nobody says.
+/// Returns the terminal's columns and rows, or 80 by 24 if the size cannot be determined.
 pub fn size() -> (u16, u16) {
     let asked = [0, 1, 2].into_iter().find_map(|descriptor| {
         let mut size = nix::libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
@@ -72,14 +73,14 @@ pub fn size() -> (u16, u16) {
     asked.unwrap_or((80, 24))
 }
 
-/// Keys that detach, one after the other: Ctrl-P Ctrl-Q, unless others are asked for.
+/// The key sequence that detaches from a container. The default is Ctrl-P Ctrl-Q.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DetachKeys {
     keys: [u8; MAX_DETACH_KEYS],
     length: usize,
 }
 
-/// Most keys that detach.
+/// The maximum length of a detach sequence.
 const MAX_DETACH_KEYS: usize = 8;
 
 impl Default for DetachKeys {
@@ -96,7 +97,7 @@ impl DetachKeys {
 
 impl FromStr for DetachKeys {
     type Err = Error;
-    /// `ctrl-p,ctrl-q`, `ctrl-\\`, `a,b`.
+    /// Parses a comma-separated key sequence, such as `ctrl-p,ctrl-q`, `ctrl-\\` or `a,b`.
     fn from_str(text: &str) -> Result<Self> {
         let wrong =
             || Error::usage(format!("{text:?} are no keys that detach: write letters or ctrl-letters, as in ctrl-p,ctrl-q"));
@@ -114,7 +115,8 @@ impl FromStr for DetachKeys {
     }
 }
 
-/// Looks for the keys that detach among what is typed: those that may be their beginning wait until it is known what follows.
+/// Scans the user's input for the detach sequence. Bytes that may start the sequence are buffered until the following bytes
+/// decide.
 #[derive(Default)]
 pub struct DetachScanner {
     detach: DetachKeys,
@@ -122,12 +124,12 @@ pub struct DetachScanner {
 }
 
 impl DetachScanner {
-    /// Looks for these.
     pub const fn new(detach: DetachKeys) -> Self {
         Self { detach, held: Vec::new() }
     }
 
-    /// What of it is for the program, and whether the keys were typed; what comes behind them is for nobody.
+    /// Processes input. Returns the bytes to forward to the process, and whether the detach sequence was completed. Any input
+    /// after the sequence is discarded.
     pub fn feed(&mut self, bytes: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(bytes.len() + MAX_DETACH_KEYS);
         for byte in bytes {
@@ -149,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_detach_sequence_is_found_across_reads_and_other_input_is_forwarded() {
-        /// What is typed at a time, what of it goes through, and whether that was the end.
+        /// The input chunks, the bytes expected to be forwarded, and whether a detach is expected.
         type Row = (&'static [&'static [u8]], &'static [u8], bool);
         let table: [Row; 7] = [
             (&[b"ls\n"], b"ls\n", false),

@@ -1,4 +1,4 @@
-//! A conversation with a program elsewhere: what is typed goes there, what it says is shown here, and how it ended comes last.
+//! An interactive session with a process in a container: forwards input, prints output, and returns the exit status.
 
 use crate::{
     output::{self, message},
@@ -16,68 +16,70 @@ use tokio::{
 };
 use wire::{client::Upgraded, framing::frames};
 
-/// Bytes read from standard input at a time.
+/// The number of bytes read from standard input at a time.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
-/// What ends a program whose output nobody reads any more, and as a byte of a frame.
+/// The signal for a process whose output has no reader. `PIPE` is the same number as a byte, for a signal frame.
 const SIGPIPE: i32 = nix::libc::SIGPIPE;
 const PIPE: u8 = SIGPIPE as u8;
 
-/// How it ended, as seen from here.
+/// The way in which a session ended.
 pub enum Outcome {
-    /// The program ended, with this code, and perhaps a reason.
+    /// The process exited, with this code and an optional reason.
     Exited(i32, Option<String>),
-    /// The keys that detach were typed: it runs on.
+    /// The user typed the detach keys. The process keeps running.
     Detached,
-    /// A signal ended the listening, not the program.
+    /// This signal ended the local side of the session. The process has not reported an exit.
     Interrupted(i32),
 }
 
-/// What of this side takes part.
+/// The options of a session: which local streams take part, and how it can end.
 #[derive(Clone, Copy, Default)]
 pub struct SessionOptions {
-    /// Standard input goes to the program.
+    /// Whether standard input is sent to the process.
     pub input: bool,
-    /// When standard input ends, the program's ends too.
+    /// Whether the end of local standard input closes the process's input.
     pub closes_stdin: bool,
-    /// The terminal becomes the program's: its keys if there is input, and its size.
+    /// Whether the local terminal is handed to the process: its size, and its raw keys if `input` is set.
     pub terminal: bool,
-    /// Its window is made another for a moment, so that a program that fills it draws it anew.
+    /// Whether to resize the remote terminal briefly at the start, so that a full-screen program redraws itself.
     pub redraw: bool,
-    /// Leaving does the program nothing: with keys that detach, or by Ctrl-C where that is no key of the program's.
+    /// Whether the user can leave without affecting the process: with the detach keys, or with Ctrl-C if that is not sent to the
+    /// process.
     pub can_leave: bool,
-    /// The command ends with us, unless the keys that detach are typed.
+    /// Whether the detach keys leave the process running. Without them, it ends together with this session.
     pub can_release: bool,
-    /// The keys that detach.
+    /// The key sequence for detaching.
     pub detach: DetachKeys,
-    /// Its standard output and standard error are not shown.
+    /// Whether to hide the process's standard output and standard error, in that order.
     pub muted: [bool; 2],
-    /// The program is ours: signals are passed on to it by who runs this, and it hears when nobody reads its output any more.
+    /// Whether this command owns the process. If so, the caller forwards signals to it, and it gets SIGPIPE when its output has
+    /// no reader.
     pub owns_process: bool,
 }
 
-/// What `attach` leads to.
+/// The properties of the process that an `attach` has connected to.
 #[derive(Clone, Copy)]
 pub struct AttachInfo {
-    /// The program has a terminal.
+    /// Whether the process has a terminal.
     pub terminal: bool,
-    /// The program hears what is sent.
+    /// Whether the process's standard input is open.
     pub input: bool,
 }
 
-/// A stream that has been opened.
+/// An open `exec` or `attach` stream to a process in a container.
 pub struct Session {
     reader: ReadHalf<Upgraded>,
     writer: WriteHalf<Upgraded>,
 }
 
 impl Session {
-    /// With the command of an `exec`.
+    /// Wraps the stream of an `exec`.
     pub fn new(stream: Upgraded) -> Self {
         let (reader, writer) = split(stream);
         Self { reader, writer }
     }
 
-    /// With the program that an `attach` leads to.
+    /// Wraps the stream of an `attach`, and reads its first frame, which describes the process.
     pub async fn from_attach(stream: Upgraded) -> Result<(Self, AttachInfo)> {
         let mut own = Self::new(stream);
         match frames::read_frame(&mut own.reader).await? {
@@ -90,7 +92,7 @@ impl Session {
         }
     }
 
-    /// Carries both directions until one of the sides has had enough. The terminal is as it was afterwards.
+    /// Forwards data in both directions until either side ends the session. Restores the terminal's settings afterwards.
     pub async fn run(self, manner: SessionOptions) -> Result<Outcome> {
         let Self { mut reader, mut writer } = self;
         let raw = (manner.terminal && manner.input).then(ModeGuard::raw).flatten();
@@ -115,18 +117,18 @@ fn decode_error(bytes: &[u8]) -> Error {
     serde_json::from_slice(bytes).unwrap_or_else(|_| Error::failed("the command could not be run"))
 }
 
-/// How what the program says is shown.
+/// The settings for printing the process's output.
 #[derive(Clone, Copy)]
 struct OutputOptions<'a> {
     raw: bool,
     muted: [bool; 2],
-    /// Told when nobody reads its output any more; else that is the end of the conversation.
+    /// Notified when local standard output has no reader. If `None`, that ends the session instead.
     reader_closed: Option<&'a Notify>,
 }
 
-/// Shows what the program says until it has ended.
+/// Prints the process's output until it exits.
 async fn print_output(reader: &mut ReadHalf<Upgraded>, options: OutputOptions<'_>) -> Result<Outcome> {
-    // By threads of their own: a reader of ours that does not read must not keep signals from being heard.
+    // Tokio writes these on separate threads, so a reader that blocks cannot delay the handling of signals.
     let (mut out, mut err, mut read) = (tokio::io::stdout(), tokio::io::stderr(), true);
     while let Some((kind, bytes)) = frames::read_frame(reader).await? {
         match kind {
@@ -164,7 +166,7 @@ fn missed_output_notice(bytes: &[u8], raw: bool) -> String {
     )
 }
 
-/// False: its reader has gone.
+/// Writes and flushes `bytes`. Returns false if the reader has closed the pipe.
 async fn write_output(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<bool> {
     let written = async {
         out.write_all(bytes).await?;
@@ -177,7 +179,7 @@ async fn write_output(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Resu
     }
 }
 
-/// Standard input to the program, and the size of the terminal whenever it changes. Ends by the keys that detach only.
+/// Sends standard input and terminal size changes to the process. Returns only when the detach keys are typed.
 async fn send_input(writer: &mut WriteHalf<Upgraded>, options: SessionOptions, unread: &Notify, raw: bool) -> Result<Outcome> {
     let mut resized =
         signal(SignalKind::window_change()).map_err(|e| Error::failed(format!("cannot watch the terminal: {e}")))?;
@@ -197,7 +199,7 @@ async fn send_input(writer: &mut WriteHalf<Upgraded>, options: SessionOptions, u
                 let bytes = buffer.get(..read.unwrap_or(0)).unwrap_or_default();
                 open = !bytes.is_empty();
                 let (bytes, detach) = if raw && (options.can_leave || options.can_release) { keys.feed(bytes) } else { (bytes.to_vec(), false) };
-                // An empty frame is the end, which only the end of input is.
+                // An empty frame signals the end of input, so send one only then.
                 if !bytes.is_empty() || (!open && options.closes_stdin) {
                     send(writer, FrameKind::Stdin, &bytes).await;
                 }
@@ -214,7 +216,7 @@ async fn send_input(writer: &mut WriteHalf<Upgraded>, options: SessionOptions, u
     std::future::pending().await
 }
 
-/// Has the program's terminal as large as this one.
+/// Resizes the process's terminal to the size of the local one.
 async fn sync_terminal_size(writer: &mut WriteHalf<Upgraded>) {
     let (columns, rows) = terminal::size();
     resize(writer, columns, rows).await;
@@ -225,13 +227,13 @@ async fn resize(writer: &mut WriteHalf<Upgraded>, columns: u16, rows: u16) {
     send(writer, FrameKind::Resize, &[a, b, c, d]).await;
 }
 
-/// That nobody hears any more is said by the other direction, in better words.
+/// Sends a frame and ignores errors. The reading side reports a lost connection with a better message.
 async fn send(writer: &mut WriteHalf<Upgraded>, kind: FrameKind, bytes: &[u8]) {
     let _ = frames::write_frame(writer, kind, bytes).await;
 }
 
-/// Waits for a signal that ends this side. With a raw terminal all that would end this program, which has to tidy up; else only Ctrl-C,
-/// and only where that leaves the other side alone.
+/// Waits for a signal that ends the local side. In raw mode, that is every terminating signal, because the terminal must be
+/// restored. Otherwise it is only Ctrl-C, and only if `can_leave` is set.
 async fn wait_for_signal(raw: bool, can_leave: bool) -> i32 {
     let all = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
     let heard = all.into_iter().filter(|kind| raw || (can_leave && *kind == SignalKind::interrupt()));
@@ -254,7 +256,7 @@ async fn wait_for_signal(raw: bool, can_leave: bool) -> i32 {
     .await
 }
 
-/// Says how it was left, and gives the exit code: the program's own, none when it was left as it should be, a signal's as a shell says it.
+/// Prints how the session ended, and returns the exit code: the process's own, 0 after a detach, or 128 plus the signal number.
 pub fn report_outcome(outcome: &Outcome, name: &str) -> u8 {
     match outcome {
         Outcome::Exited(code, why) => {

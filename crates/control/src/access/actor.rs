@@ -1,4 +1,4 @@
-//! The rights of one caller, applied to what a request names. Pure.
+//! Checks one caller's permissions against the objects that a request names. Does no I/O.
 
 use super::table::{Permit, Verb};
 use crate::admit::image;
@@ -10,10 +10,10 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Stands for a value that the caller may not read.
+/// The placeholder for a value that the caller may not read.
 const HIDDEN: &str = "(hidden)";
 
-/// The caller's rights. Every request that was let in has them in its extensions.
+/// The caller's permissions. Every authorised request has an `Actor` in its extensions.
 #[derive(Clone, Debug)]
 pub struct Actor {
     pub role: Role,
@@ -27,7 +27,7 @@ impl From<&ApiGrant> for Actor {
 }
 
 impl Actor {
-    /// Root on a server.
+    /// The permissions of root on a server.
     pub const ADMIN: Self = Self { role: Role::Admin, repositories: Vec::new() };
 
     fn decide(&self, verb: Verb, is_own: bool) -> Result<()> {
@@ -38,22 +38,22 @@ impl Actor {
         }
     }
 
-    /// Whether it may do this to anything.
+    /// Checks that the caller may use `verb` on any object, not only its own.
     pub fn may(&self, verb: Verb) -> Result<()> {
         self.decide(verb, false)
     }
 
-    /// Whether it may call a route, which may name a job.
+    /// Checks that the caller may call a route. `job` is the job that the route names, if any.
     pub fn may_call(&self, verb: Verb, job: Option<&str>) -> Result<()> {
         self.decide(verb, job.is_none_or(|job| matches!(&self.role, Role::Deploy(own) if own.as_str() == job)))
     }
 
-    /// Whether a repository is one of those that its token names.
+    /// Whether the caller's token names this repository, exactly or by a prefix that ends in `*`.
     pub fn owns(&self, repository: &str) -> bool {
         self.repositories.iter().any(|own| own.strip_suffix('*').map_or(own == repository, |head| repository.starts_with(head)))
     }
 
-    /// Whether it may do this in a repository.
+    /// Checks that the caller may use `verb` in an image repository.
     pub fn may_in(&self, verb: Verb, repository: &str) -> Result<()> {
         self.decide(verb, self.owns(repository)).map_err(|error| match self.repositories.join(", ") {
             own if own.is_empty() => error,
@@ -62,7 +62,8 @@ impl Actor {
         })
     }
 
-    /// Whoever chooses the code of a pod has that pod's powers over its server.
+    /// Checks that the caller may choose the code that a pod runs. Doing so gives the caller the pod's privileges on its server,
+    /// so a privileged pod requires [`Verb::Root`].
     pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
         let powers = template.dangerous_flags();
         if powers.is_empty() {
@@ -71,7 +72,8 @@ impl Actor {
         self.may(Verb::Root).map_err(|error| Error { message: format!("{error}: it runs with {}", powers.join(", ")), ..error })
     }
 
-    /// A push chooses the code that every user of the repository gets with its next upgrade.
+    /// Checks that the caller may push to a repository. A push chooses the code that every container and job using the repository
+    /// gets with its next upgrade, so the caller must be allowed to control all of them.
     pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
         self.may_in(Verb::Push, name)?;
         let jobs = state.jobs.values().map(|job| &job.template);
@@ -80,7 +82,7 @@ impl Actor {
             .try_for_each(|template| self.may_control(template))
     }
 
-    /// Authorises the source of an upgrade. The route has authorised its target.
+    /// Authorises the image and the other changes that an upgrade requests. Access to the job itself was checked with the route.
     pub fn may_upgrade(&self, state: &ClusterState, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
         if request.limits.is_some() {
             self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
@@ -96,7 +98,7 @@ impl Actor {
         let present = plan::template_of(job, in_force).unwrap_or(&job.template).containers.first();
         let name = request.image.as_ref().or(present.map(|container| &container.image.name)).map_or("", String::as_str);
         self.may_in(Verb::Pull, repository(name))?;
-        // A digest leads to any image, whatever name stands before it.
+        // A digest can select any image, whatever name precedes it.
         let digest = image::find(state, name).ok().map(|record| &record.digest);
         match state.images.values().any(|record| Some(&record.digest) == digest && self.owns(repository(&record.name))) {
             true => Ok(()),
@@ -104,7 +106,7 @@ impl Actor {
         }
     }
 
-    /// Hides the values of variables and the arguments of commands, where passwords are, unless it may read secrets.
+    /// Hides environment values and command arguments, which may contain passwords, unless the caller may read secrets.
     pub fn redact(&self, template: &mut Arc<PodTemplate>) {
         if self.may(Verb::Secrets).is_ok() {
             return;
@@ -119,14 +121,15 @@ impl Actor {
         }
     }
 
-    /// The same for a check.
+    /// Hides a probe's command or HTTP request data, unless the caller may read secrets.
     pub fn redact_probe(&self, probe: &mut Probe) {
         if self.may(Verb::Secrets).is_err() {
             sensitive_values(probe).into_iter().for_each(|value| HIDDEN.clone_into(value));
         }
     }
 
-    /// The same for a row of services. The output of a check may quote its request.
+    /// Hides the probe, URL and check output of a service, unless the caller may read secrets. The output of a check may quote
+    /// its request.
     pub fn redact_service(&self, row: &mut ServiceView) {
         row.probe.iter_mut().for_each(|probe| self.redact_probe(probe));
         if self.may(Verb::Secrets).is_err() {
@@ -147,7 +150,7 @@ fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
     }
 }
 
-/// An image's name without tag and digest.
+/// Returns an image's name without its tag and digest.
 fn repository(image: &str) -> &str {
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)

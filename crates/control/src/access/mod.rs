@@ -1,4 +1,4 @@
-//! Who may do what, in one place. Pure.
+//! Authorisation: all rules on which caller may perform which action. Does no I/O.
 
 mod actor;
 mod table;
@@ -10,8 +10,11 @@ use api::{ClusterState, Error, Result, cluster::server::ServerSpec, path};
 use std::sync::Arc;
 use wire::identity::Principal;
 
-/// Whether somebody without an API token may ask for this path. Root on the manager's socket and users administer the cluster, and so does root on any server,
-/// through the tunnel, for as long as the server belongs to the cluster. To join takes a token, whoever asks.
+/// Checks whether a caller without an API token may request this path.
+///
+/// Root on the manager's socket and users with a certificate administer the cluster. So does root on any server, through the
+/// tunnel, as long as that server belongs to the cluster. The join paths are open to every caller, because their handlers require
+/// a join token.
 pub fn authorise_without_token(state: &ClusterState, peer: &Principal, path: &str) -> Result<()> {
     match peer {
         _ if is_join_path(path) => Ok(()),
@@ -29,7 +32,7 @@ pub fn is_join_path(path: &str) -> bool {
     path == path::JOIN || path == api::cluster::install::BINARY
 }
 
-/// The server that asks, known by its name and by the key it joined with.
+/// Returns the spec of the calling server, which must match both by name and by the key that it joined with.
 pub fn calling_server<'a>(state: &'a ClusterState, peer: &Principal) -> Result<&'a Arc<ServerSpec>> {
     let Principal::Server { name, fingerprint } = peer else {
         return Err(Error::not_allowed("only an agent may ask this"));

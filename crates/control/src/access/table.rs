@@ -1,8 +1,9 @@
-//! The table verb × role, and the verb of each route. A route that is not listed here is for administrators only.
+//! The permission table (verb × role) and the verb that each route requires. A route that is not listed here is for
+//! administrators only.
 
 use api::cluster::access::Role;
 
-/// A cell of the table.
+/// Whether a role may use a verb: one cell of the permission table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     Yes,
@@ -13,22 +14,22 @@ pub enum Permit {
 
 macro_rules! table {
     ($($verb:ident $word:literal $admin:ident $read:ident $metrics:ident $deploy:ident $action:literal;)*) => {
-        /// Something that a role may or may not do.
+        /// An action that a role may or may not perform.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Verb { $($verb),* }
 
         impl Verb {
-            /// Its name in the documentation and in the API's description.
+            /// Returns the verb's name in the documentation and in the OpenAPI description.
             pub const fn word(self) -> &'static str {
                 match self { $(Self::$verb => $word),* }
             }
 
-            /// Completes the sentence "the role may not …".
+            /// Returns the phrase that completes the error message "the role may not …".
             pub const fn action(self) -> &'static str {
                 match self { $(Self::$verb => $action),* }
             }
 
-            /// Whether a role may do it.
+            /// Returns whether `role` may use this verb.
             pub const fn permit(self, role: &Role) -> Permit {
                 match (self, role) {$(
                     (Self::$verb, Role::Admin) => Permit::$admin,
@@ -59,7 +60,8 @@ table! {
     Agent      "agent"      No    No   No      No     "speak for a server";
 }
 
-/// Method and path. `*` is any method or segment, `**` any rest or none, `a|b` a choice, and `{job}` the job that [`Permit::Own`] means.
+/// The verb that each method and path requires. `*` matches any method or segment, `**` any remainder (even an empty one), and
+/// `a|b` either word. `{job}` matches the job that [`Permit::Own`] refers to.
 const ROUTES: &[(&str, &str, Verb)] = &[
     ("GET", "/v1/version|whoami|openapi.json", Verb::Identify),
     ("GET", "/metrics", Verb::Metrics),
@@ -87,7 +89,8 @@ const ROUTES: &[(&str, &str, Verb)] = &[
     ("*", "/v1/agent/**", Verb::Agent),
 ];
 
-/// The verb of a request, and the job that it is about. The path is read as the router reads it: not decoded, not normalised.
+/// Returns the verb that a request requires, and the job that it names. Like the router, this neither decodes nor normalises the
+/// path.
 pub fn route<'a>(method: &str, path: &'a str) -> (Verb, Option<&'a str>) {
     let method = if method == "HEAD" { "GET" } else { method };
     let found = ROUTES.iter().find(|(methods, pattern, _)| matches_segment(methods, method) && matches_path(pattern, path));

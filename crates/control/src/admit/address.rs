@@ -1,4 +1,4 @@
-//! A static address for a container that exists. The container stays on its server, where its files are.
+//! Admission of a static address for an existing container. The container stays on its server, where its files are.
 
 use super::container;
 use api::{
@@ -11,7 +11,8 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// The container with this address in a network. If none is named: in the one that has the address, or else in its first.
+/// Returns the container's spec with a static address in a network. If no network is named, uses the one whose subnet contains
+/// the address, or else the container's first network.
 pub fn set(state: &ClusterState, spec: &ContainerSpec, address: Ipv4Addr, network_name: Option<&Name>) -> Result<ContainerSpec> {
     let name = &spec.name;
     if spec.power == Power::Frozen {
@@ -54,7 +55,7 @@ fn network<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Network> {
     if let Spec::Network(network) = &state.records.get(Kind::Network, name)?.spec { Some(network) } else { None }
 }
 
-/// Refuses an address outside the subnet that the container's server has.
+/// Rejects an address outside the subnet of the container's server.
 fn check_in_server_subnet(
     state: &ClusterState,
     name: &Name,
@@ -72,7 +73,7 @@ fn check_in_server_subnet(
     }
 }
 
-/// Refuses an address that another container has asked for, even if the planner has not assigned it yet.
+/// Rejects an address that another container has requested, even if the planner has not assigned it yet.
 fn check_unclaimed(state: &ClusterState, name: &Name, address: Ipv4Addr) -> Result<()> {
     let asks = |spec: &ContainerSpec| {
         spec.address == Some(address) || spec.template.attachments.iter().any(|one| one.address == Some(address))

@@ -3,10 +3,10 @@
 use api::{ClusterState, Error, Name, Result, resource::Spec};
 use plan::MissingBackend;
 
-/// Most names in a hint.
+/// The maximum number of names suggested in a hint.
 const SUGGESTIONS_MAX: usize = 5;
 
-/// Refuses a new backend that names no job, container or service. `discovered` has the services that were registered from outside.
+/// Rejects a new backend that names no job, container or service. `discovered` holds the externally registered services.
 pub fn check(state: &ClusterState, discovered: &discovery::State, name: &Name, spec: &Spec) -> Result<()> {
     let before = state.records.get(spec.kind(), name).map(|before| &before.spec);
     let services = discovered.groups().map(|(name, _)| name.as_str());

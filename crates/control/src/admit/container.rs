@@ -1,4 +1,4 @@
-//! Admission of lone containers.
+//! Admission of standalone containers, which belong to no job.
 
 use super::{image, place, references};
 use api::{
@@ -10,7 +10,7 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Checks a new container and fills in what was left open.
+/// Validates a new container and fills in its defaults.
 pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> Result<ContainerSpec> {
     plan::storage::locality::share_volumes(state, &mut spec)?;
     plan::storage::locality::check_container(state, &spec)?;
@@ -50,8 +50,10 @@ pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> 
     Ok(spec)
 }
 
-/// The same for somebody who sits at a server and has not said where it goes. What it has of a server, its files or its own addresses, is
-/// meant of that one. What it publishes is looked for there too (`curl localhost:8080`), so it goes there if it can.
+/// Like [`create`], but prefers `here`, the server that the user works on, if nothing else determines the server.
+///
+/// Bind mounts and host addresses refer to that server, so a container that has them must run there. The user also expects
+/// published ports there (`curl localhost:8080`), so a container that publishes ports runs there if it can.
 pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
     references::check_no_rendered_files(&spec.template)?;
     let is_held = |volume: &str| !plan::storage::locality::holders(state, volume).is_empty();
@@ -71,7 +73,7 @@ pub fn create_near(state: &ClusterState, spec: &ContainerSpec, here: Option<&Nam
     }
 }
 
-/// The container with other limits. Where it is there must be room for them.
+/// Returns the container's spec with changed resource limits. Its current server must have the capacity for them.
 pub fn set_limits(state: &ClusterState, spec: &ContainerSpec, request: &LimitsRequest, now: Timestamp) -> Result<ContainerSpec> {
     let mut template = spec.template.as_ref().clone();
     if let Some(first) = template.containers.first_mut() {
@@ -79,7 +81,7 @@ pub fn set_limits(state: &ClusterState, spec: &ContainerSpec, request: &LimitsRe
     }
     validate::check(validate::pod(&template))?;
     let fresh = ContainerSpec { template: Arc::new(template), ..spec.clone() };
-    // As if it were placed anew with them, where it is.
+    // Check capacity by placing the container again on its current server, with the new limits.
     let mut trial = state.clone();
     let placement = trial.container_plans.remove(&spec.name).and_then(|plan| plan.placement.clone());
     if let Some(placement) = placement {
@@ -91,10 +93,11 @@ pub fn set_limits(state: &ClusterState, spec: &ContainerSpec, request: &LimitsRe
     Ok(fresh)
 }
 
-/// Names that mean something else on every server or in every container.
+/// Names that already have a meaning on every server or in every container.
 const RESERVED_NAMES: [&str; 3] = ["localhost", "gateway", "internal"];
 
-/// No container or job has this name, none that is going away still holds it, and it means nothing else.
+/// Checks that a name is neither reserved nor used by a server, container, job, managed service or alias. A container or job that
+/// is being removed still holds its name.
 pub fn check_name_available(state: &ClusterState, name: &Name) -> Result<()> {
     if is_reserved(state, name) {
         return Err(Error::usage(format!("{name} means something else on a network: choose another name")));
@@ -123,7 +126,8 @@ pub fn check_name_available(state: &ClusterState, name: &Name) -> Result<()> {
     }
 }
 
-/// Further names lead to no other container or job by its own name. Several may share one, which then leads to all of them.
+/// Rejects an alias that is reserved or is the name of another container or job. Several may share an alias, which then resolves
+/// to all of them.
 pub fn check_aliases(state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
     let others = template.naming.aliases.iter().filter(|alias| *alias != name);
     let taken = |alias: &&Name| state.containers.contains_key(*alias) || state.jobs.contains_key(*alias);
@@ -141,7 +145,7 @@ fn is_reserved(state: &ClusterState, name: &Name) -> bool {
     RESERVED_NAMES.contains(&name.as_str()) || name.as_str() == domain
 }
 
-/// A server of this name exists and answers.
+/// Checks that a server exists and is alive.
 pub fn check_server_alive(state: &ClusterState, server: &Name) -> Result<()> {
     if !state.servers.contains_key(server) {
         return Err(no_server(state, server));
@@ -155,12 +159,12 @@ pub fn check_server_alive(state: &ClusterState, server: &Name) -> Result<()> {
     }
 }
 
-/// The error for a server that is not there, with the ones that are.
+/// Returns the error for an unknown server, with suggestions from the existing ones.
 pub fn no_server(state: &ClusterState, server: &Name) -> Error {
     Error::not_found(format!("no server {server}")).suggest(server.as_str(), state.servers.keys().map(Name::as_str))
 }
 
-/// Host names are names, outside the cluster's domain, and lead nowhere yet.
+/// Checks that a container's host names are valid, outside the cluster's domain and not used by another container.
 fn check_host_names(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     let domain = state.cluster.as_ref().map_or("", |cluster| cluster.domain.as_str());
     validate::check(validate::hosts(&spec.hosts, domain))?;
@@ -174,7 +178,8 @@ fn check_host_names(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     }
 }
 
-/// An address asked for lies in a server's subnet, in the asked server's if one was asked for, and is free.
+/// Checks that a requested address is free and lies in a server's subnet. If a server was requested too, it must be that server's
+/// subnet.
 pub(super) fn check_address(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     let Some(address) = spec.address else { return Ok(()) };
     if spec.template.network != NetworkMode::Cluster {

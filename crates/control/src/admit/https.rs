@@ -1,7 +1,7 @@
 //! Admission of the certificates and host names of sites and load balancers.
 //!
-//! [`normalise`] runs while new keys are still plain, and [`check`] once they are encrypted. Neither touches a certificate that is
-//! already stored, so a record stays changeable whatever later releases refuse.
+//! [`normalise`] runs while new keys are still in plain text, and [`check`] once they are encrypted. Neither touches a
+//! certificate that is already stored, so a record can still be changed if a later release validates more strictly.
 
 use api::{
     Error, Name, Result, Timestamp,
@@ -14,7 +14,7 @@ use wire::certificates::site::{self, CertificateFile, ascii_host, ascii_url};
 /// Decrypts a stored key.
 type Decrypt<'a> = &'a dyn Fn(&Secret) -> Result<String>;
 
-/// The certificate that a record has for a site. The host name does not matter for a load balancer.
+/// Returns the certificate that a record has for a site. `host` is ignored for a load balancer.
 fn stored_certificate<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls> {
     match spec? {
         Spec::Lb(lb) => lb.tls.as_ref(),
@@ -23,7 +23,7 @@ fn stored_certificate<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls>
     }
 }
 
-/// Each certificate with the host name of its site, or the name of its load balancer.
+/// Returns each certificate with the host name of its site, or the name of its load balancer.
 fn certificates<'a>(spec: &'a mut Spec, name: &'a Name) -> Vec<(&'a str, &'a mut Tls)> {
     match spec {
         Spec::Lb(lb) => lb.tls.iter_mut().map(|tls| (name.as_str(), tls)).collect(),
@@ -89,7 +89,7 @@ fn normalise_staged(lb: &mut Lb) -> Result<()> {
     Ok(())
 }
 
-/// The certificates as PEM, and the key that came with this request, if one did.
+/// Returns the certificates as PEM, and the private key if the request included one.
 fn separate(certificate: &str, key: Option<&Secret>) -> Result<(Arc<str>, Option<Secret>)> {
     let certificate = CertificateFile::read(certificate.as_bytes(), "the certificate field")?;
     let (certificates, key) = site::split_certificates_and_key(&certificate, read_key(key)?.as_ref())?;
@@ -107,7 +107,7 @@ fn secret(key: &str) -> Secret {
     Secret { value: Some(STANDARD.encode(key)), sealed: None }
 }
 
-/// Puts each new chain in order. Refuses a pair that the engines cannot serve, and an expired certificate in place of a valid one.
+/// Sorts each new certificate chain. Rejects a certificate and key that the web server or load balancer could not use.
 pub fn check(spec: &mut Spec, name: &Name, before: Option<&Spec>, open: Decrypt<'_>) -> Result<()> {
     if let Spec::Lb(lb) = spec {
         activate_staged_pair(lb, open).map_err(|error| balancer_error(name, error))?;
@@ -131,7 +131,8 @@ fn sorted_chain(tls: &Tls, known: Option<&Tls>, open: Decrypt<'_>) -> Result<Arc
     Ok(site::chain_for(&tls.certificate, &key)?.into())
 }
 
-/// Refuses an expired certificate in place of one that is still valid. That is the wrong file, and it would take the site down.
+/// Rejects an expired certificate that would replace a valid one. The user has picked the wrong file, and it would take the site
+/// down.
 pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
     for front in spec.fronts() {
         let (Some(new), Some(old)) = (front.tls, stored_certificate(before, front.host.unwrap_or_default())) else { continue };
@@ -147,7 +148,8 @@ pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Resul
     Ok(())
 }
 
-/// A balancer's certificate and key may come one after the other. The old pair stays in use until the new one is complete.
+/// Activates a load balancer's staged certificate and key once they form a pair. They may arrive in separate requests, and the
+/// old pair stays in use until the new one is complete.
 fn activate_staged_pair(lb: &mut Lb, open: Decrypt<'_>) -> Result<()> {
     lb.next_certificate.iter().try_for_each(|text| site::check_certificates(text))?;
     let halves = usize::from(lb.next_certificate.is_some()) + usize::from(lb.next_key.is_some());
@@ -162,7 +164,8 @@ fn activate_staged_pair(lb: &mut Lb, open: Decrypt<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The reasons for which clients may refuse the certificates that a request changes, a line each. Its secrets are encrypted already.
+/// Returns one warning for each reason why clients may reject the certificates that a request changes. The secrets in `requested`
+/// must already be encrypted.
 pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now: Timestamp) -> Vec<String> {
     if requested.fronts().is_empty() {
         return Vec::new();

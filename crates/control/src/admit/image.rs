@@ -1,4 +1,4 @@
-//! Finding the image a template names, and filling in what it says.
+//! Finds the image that a template names, and fills in the template from the image's configuration.
 
 use api::{
     ClusterState, Error, Result,
@@ -6,7 +6,7 @@ use api::{
     spec::{ContainerKind, PodTemplate},
 };
 
-/// The record a typed name means: a name with tag, or a digest of one that is known.
+/// Finds an image by a reference that the user typed: a name with an optional tag, or the digest of a known image.
 pub fn find<'a>(state: &'a ClusterState, text: &str) -> Result<&'a ImageRecord> {
     let name = normalise(text)?;
     if let Some(record) = state.images.get(&name) {
@@ -28,10 +28,10 @@ pub fn find<'a>(state: &'a ClusterState, text: &str) -> Result<&'a ImageRecord> 
     })
 }
 
-/// Fewest digits of a digest that mean an image: as many as lists show of it.
+/// The minimum number of hex digits in an abbreviated digest. Lists show this many.
 const SHORT_ID_LEN: usize = 12;
 
-/// What `build -q` and lists print: a digest, or its beginning when only one image has that.
+/// Finds an image by the id that `build -q` and lists print: a digest, or an unambiguous prefix of one.
 fn by_id<'a>(state: &'a ClusterState, text: &str) -> Option<&'a ImageRecord> {
     let digits = text.strip_prefix("sha256:").unwrap_or(text);
     if digits.len() < SHORT_ID_LEN || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -49,7 +49,8 @@ fn similar_name(state: &ClusterState, name: &str) -> Option<String> {
     state.images.keys().find(close).cloned()
 }
 
-/// A container, or a job in its present or an earlier revision, that needs the image's content and has no other name for it.
+/// Describes a container or job that needs the image's content, unless another image name refers to the same content. A job's
+/// earlier revisions count too.
 pub fn deletion_blocker(state: &ClusterState, record: &ImageRecord) -> Option<String> {
     if state.images.values().any(|other| other.digest == record.digest && other.name != record.name) {
         return None;
@@ -57,7 +58,7 @@ pub fn deletion_blocker(state: &ClusterState, record: &ImageRecord) -> Option<St
     needed_by(state, &record.digest)
 }
 
-/// The digests of the images that database instances could be rolled back to, each with its instance.
+/// Returns the digests of the images that database instances could be rolled back to, each with the instance's name.
 pub fn rollback_images(state: &ClusterState) -> impl Iterator<Item = (&api::Name, &str)> {
     state.records.of_kind(api::resource::Kind::Db).filter_map(|record| {
         let api::resource::Spec::Db(db) = &record.spec else { return None };
@@ -65,7 +66,7 @@ pub fn rollback_images(state: &ClusterState) -> impl Iterator<Item = (&api::Name
     })
 }
 
-/// A container or job that needs content, whatever name leads to it.
+/// Describes a container, job or database that needs the image with this digest, under any name.
 pub fn needed_by(state: &ClusterState, digest: &str) -> Option<String> {
     let uses = |template: &PodTemplate| template.containers.iter().any(|c| c.image.digest.as_deref() == Some(digest));
     let lone = state.containers.values().find(|spec| uses(&spec.template)).map(|spec| format!("container {}", spec.name));
@@ -77,7 +78,8 @@ pub fn needed_by(state: &ClusterState, digest: &str) -> Option<String> {
     })
 }
 
-/// What a container is: a system when that was asked for, or when its image holds one and nothing else is to be run of it.
+/// Decides a container's kind. It is a system container if that was requested, or if the image is a system image and no command
+/// was given.
 const fn container_kind(requested: ContainerKind, image: ContainerKind, has_command: bool) -> ContainerKind {
     match (requested, image) {
         (ContainerKind::System, _) => ContainerKind::System,
@@ -106,7 +108,7 @@ pub fn resolve(state: &ClusterState, template: &mut PodTemplate) -> Result<()> {
         let asks_program = container.entrypoint.is_some() || container.command.as_ref().is_some_and(|c| !c.is_empty());
         container.kind = container_kind(container.kind, record.config.kind, asks_program);
         if container.kind == ContainerKind::System {
-            // One flag, and what it means depends on the kind.
+            // There is only one `--privileged` flag, and its meaning depends on the container's kind.
             container.system.privileged |= std::mem::take(&mut container.rights.privileged);
         }
         api::spec::validate::check(container.system.validate(container.kind))?;

@@ -1,4 +1,4 @@
-//! Admission of jobs: made, scaled, upgraded, rolled back.
+//! Admission of requests that create, scale, upgrade or roll back a job.
 
 use super::{container, image, network_attach, place, references};
 use crate::image_commit;
@@ -12,7 +12,7 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Checks a new job and fills in what was left open.
+/// Validates a new job and fills in its defaults.
 pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Result<JobSpec> {
     let count = validate::count(request.count)?;
     let (mut template, base_name) = template_from_base(state, &request)?;
@@ -66,12 +66,13 @@ pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Resu
     Ok(spec)
 }
 
-/// The servers to which the slots of a new job go because their data is there. `base` is the container or image that it is made of.
+/// Returns the servers that the slots of a new job must use because their data is there. `base` is the container or image that
+/// the job is created from.
 pub fn homes(state: &ClusterState, spec: &JobSpec, base: &str) -> Result<Vec<Home>> {
     plan::storage::locality::initial_homes(state, spec, state.containers.get(base).map(|container| &container.name))
 }
 
-/// No job has this name, and no container but the job's own base: the two share it, and the name's address is the job's.
+/// Checks that a job's name is available. A job may share the name of its base container; the name then resolves to the job.
 fn check_job_name_available(state: &ClusterState, name: &Name, base: &str) -> Result<()> {
     let own_base = name.as_str() == base && state.containers.contains_key(name);
     if own_base && !state.jobs.contains_key(name) && !state.job_plans.contains_key(name) {
@@ -80,7 +81,8 @@ fn check_job_name_available(state: &ClusterState, name: &Name, base: &str) -> Re
     container::check_name_available(state, name)
 }
 
-/// The template the job's base stands for: a container's, or one made of an image; with the request's changes.
+/// Builds a job's template from its base (a container or an image) and the request's changes. Also returns the job's default
+/// name.
 fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(PodTemplate, Result<Name>)> {
     let lone = state.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
     let mut template = match (&request.template, lone) {
@@ -106,7 +108,8 @@ fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(Pod
     Ok((template, job_name(&request.base)))
 }
 
-/// A lone container's template as a job can have it: whose instances are replaced however often they fail.
+/// Adapts a standalone container's template for a job. Removes static addresses and the restart limit, because a job's instances
+/// are replaced however often they fail.
 fn job_template_from_container(template: &PodTemplate) -> PodTemplate {
     let mut template = template.clone();
     template.containers.iter_mut().for_each(|container| container.restarts_max = None);
@@ -114,14 +117,14 @@ fn job_template_from_container(template: &PodTemplate) -> PodTemplate {
     template
 }
 
-/// The container a job's base means, when an image can be made of it: a pod of one.
+/// Returns the container that `base` names, if it can be committed to an image. That requires a pod with a single container.
 pub fn base_container(state: &ClusterState, base: &str) -> Option<Target> {
     let (name, spec) = state.containers.iter().find(|(name, _)| name.as_str() == base)?;
     let one = spec.template.containers.len() == 1;
     one.then(|| Target { server: None, name: name.clone(), slot: None })
 }
 
-/// The cluster as if the base were made of this image, which is the base as it stands.
+/// Returns the cluster state as if the container `base` ran `image`, which was just committed from it.
 pub fn with_committed_base(state: &ClusterState, base: &str, image: &ImageRecord) -> ClusterState {
     let mut seen = state.clone();
     seen.images.insert(image.name.clone(), Arc::new(image.clone()));
@@ -141,13 +144,13 @@ fn unknown_base(error: Error, base: &str) -> Error {
     }
 }
 
-/// `registry:5000/team/web:1.2` gives `web`.
+/// Derives a job's name from its base: `registry:5000/team/web:1.2` gives `web`.
 fn job_name(base: &str) -> Result<Name> {
     let last = base.split('@').next().unwrap_or(base).rsplit('/').next().unwrap_or(base);
     Name::parse("job", last.split(':').next().unwrap_or(last))
 }
 
-/// Ports are free and every instance finds a place.
+/// Checks that the job's ports are free and that every instance can be placed.
 fn check_placeable(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Result<()> {
     if let Some(first) = plan::port_conflicts(state, &spec.template, &spec.name, plan::PortScope::Everywhere).into_iter().next() {
         return Err(Error::conflict(first));
@@ -157,7 +160,7 @@ fn check_placeable(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Resu
     place(&trial, &spec.name, now).map(drop)
 }
 
-/// The job with its new count.
+/// Validates a scale request and returns the job's spec with the new instance count.
 pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: Timestamp) -> Result<JobSpec> {
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
@@ -169,7 +172,7 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: 
         fresh.placement.per_server = request.per_server;
     }
     validate::check(validate::job(&fresh))?;
-    // A job that was added without instances looks for its data now.
+    // A job that was created without instances has no plan yet, so its existing data is located now.
     if !state.job_plans.contains_key(&spec.name) {
         plan::storage::locality::initial_homes(state, &fresh, None)?;
     }
@@ -179,7 +182,7 @@ pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: 
     Ok(fresh)
 }
 
-/// The job with its new template, as the next revision.
+/// Validates an upgrade or rollback and returns the job's spec with the new template as its next revision.
 pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, now: Timestamp) -> Result<JobSpec> {
     let in_force = plan::effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref));
     let mut template = match request.rollback {
@@ -195,7 +198,7 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     if request.parallel.is_some() {
         fresh.update.parallel = request.parallel;
     }
-    // What was in force before has proved itself, and whoever goes back to it is in a hurry.
+    // A rollback skips the monitor time by default: the earlier revision has already worked, and the rollback is urgent.
     fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let failed = in_force != spec.revision;
     fresh.follow = plan::workload::follow_tag::after_upgrade(state, spec, &template, request.rollback.is_some());
@@ -215,7 +218,8 @@ pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, n
     Ok(fresh)
 }
 
-/// The job with the data of a slot given up, which is possible while its server is away: one that runs has its data.
+/// Returns the job's spec with a slot's data abandoned, so that the slot can start with empty volumes. Only allowed while the
+/// server that has the data is not alive.
 pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timestamp) -> Result<JobSpec> {
     let (name, display) = (&spec.name, format!("{}/{slot}", spec.name));
     if slot == 0 || slot > spec.count {
@@ -242,7 +246,7 @@ pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timesta
     Ok(fresh)
 }
 
-/// The template of an earlier revision; 0 means the last that was in force before the present one.
+/// Returns the template of an earlier revision. Revision 0 means the last one that was in effect before the current one.
 fn earlier_template(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodTemplate> {
     let found = if revision == 0 {
         spec.history.iter().rev().find(|old| old.revision != in_force && !old.failed)
@@ -263,8 +267,8 @@ fn earlier_template(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodT
     }
 }
 
-/// The template in force with the request's changes, its images looked up afresh. What an upgrade wanted that was taken back is no
-/// part of it.
+/// Returns the template in effect with the request's changes applied and its images resolved again. Changes from an upgrade that
+/// was rolled back are not included.
 fn upgraded_template(state: &ClusterState, spec: &JobSpec, in_force: u32, request: &UpgradeRequest) -> Result<PodTemplate> {
     let mut template = plan::template_of(spec, in_force).unwrap_or(&spec.template).as_ref().clone();
     for container in &mut template.containers {

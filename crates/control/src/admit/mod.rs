@@ -1,4 +1,5 @@
-//! Admission: defaults, validation, and a trial placement. Pure functions of a snapshot and a request; all complaints at once.
+//! Admission: defaults, validation and a trial placement. These are pure functions of the cluster state and a request. Validation
+//! errors are reported together.
 
 pub mod address;
 pub mod backends;

@@ -1,4 +1,4 @@
-//! Which templates can mount a volume.
+//! Checks whether a pod template can mount a volume.
 
 use api::{
     ClusterState, Error, Result,
@@ -7,12 +7,12 @@ use api::{
     volume::Volume,
 };
 
-/// Refuses a template that cannot mount one of its volumes.
+/// Rejects a template that cannot mount one of its volumes.
 pub fn check_mountable(state: &ClusterState, template: &PodTemplate) -> Result<()> {
     template.volumes().filter_map(|name| state.volumes.get(name)).try_for_each(|volume| check_volume_mountable(volume, template))
 }
 
-/// The same for one volume.
+/// Rejects a template that cannot mount this volume.
 pub fn check_volume_mountable(volume: &Volume, template: &PodTemplate) -> Result<()> {
     let name = &volume.name;
     let is_shifted = |one: &ContainerTemplate| {
@@ -32,7 +32,8 @@ pub fn check_volume_mountable(volume: &Volume, template: &PodTemplate) -> Result
     check_not_deleting(volume)
 }
 
-/// A fail-over brings only the volume. Unlike an application or a job's instance, a system container is what is in its own files.
+/// Rejects a standalone system container that mounts a volume with copies. A fail-over preserves only the volume, and unlike an
+/// application container or a job's instance, a system container keeps its state in its own root file system.
 pub fn check_survives_failover(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Result<()> {
     let is_system = template.containers.iter().any(|one| one.kind == ContainerKind::System);
     match owner {
@@ -46,7 +47,7 @@ pub fn check_survives_failover(volume: &Volume, owner: Owner<'_>, template: &Pod
     }
 }
 
-/// Refuses a volume whose deletion has begun.
+/// Rejects a volume that is being deleted.
 pub fn check_not_deleting(Volume { name, deleting, .. }: &Volume) -> Result<()> {
     let error =
         || Error::conflict(format!("volume {name} is being deleted")).hint(format!("finish that: roost volume delete {name}"));

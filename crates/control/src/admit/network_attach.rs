@@ -1,4 +1,4 @@
-//! Joining a network with what is there already, or leaving it. Nothing is started anew for that.
+//! Admission of requests that attach an existing container or job to a network, or detach it. Neither causes a restart.
 
 use api::{
     ClusterState, Error, Result,
@@ -8,12 +8,12 @@ use api::{
 };
 use std::sync::Arc;
 
-/// What is asked for.
+/// A request to join or leave a network.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The network, with a wished address and further names there.
+    /// The network, with the requested address and aliases in it.
     pub attachment: Attachment,
-    /// Leave it.
+    /// Whether to leave the network instead of joining it.
     pub leave: bool,
 }
 
@@ -29,7 +29,7 @@ impl Request {
         fresh
     }
 
-    /// The template as wished for, if that can be.
+    /// Validates the request and returns the changed template.
     fn admit(&self, state: &ClusterState, owner: Owner<'_>, template: &PodTemplate) -> Result<Arc<PodTemplate>> {
         let (network, name) = (&self.attachment.network, owner.name());
         if network.as_str() == DEFAULT {
@@ -53,13 +53,14 @@ impl Request {
     }
 }
 
-/// The container in the network, or out of it.
+/// Returns the container's spec after it has joined or left the network.
 pub fn container(state: &ClusterState, spec: &ContainerSpec, request: &Request) -> Result<ContainerSpec> {
     let template = request.admit(state, Owner::Container(&spec.name), &spec.template)?;
     Ok(ContainerSpec { template, ..spec.clone() })
 }
 
-/// The job's instances in the network, or out of it. That is no new revision, and holds for all earlier ones.
+/// Returns the job's spec after it has joined or left the network. The change creates no revision and applies to all earlier
+/// revisions too.
 pub fn job(state: &ClusterState, spec: &JobSpec, request: &Request) -> Result<JobSpec> {
     let template = request.admit(state, Owner::Job(&spec.name), &spec.template)?;
     let mut fresh = JobSpec { template, ..spec.clone() };
@@ -69,7 +70,7 @@ pub fn job(state: &ClusterState, spec: &JobSpec, request: &Request) -> Result<Jo
     Ok(fresh)
 }
 
-/// A template for something else made like this: of each address there is one.
+/// Removes the static addresses from a template that is used for a copy, because addresses must be unique.
 pub fn clear_addresses(template: &mut PodTemplate) {
     template.attachments.iter_mut().for_each(|attachment| attachment.address = None);
 }

@@ -1,4 +1,4 @@
-//! Publishing a port of what is there already, or publishing it no longer. Nothing is started anew for that.
+//! Admission of requests that publish or unpublish a port of an existing container or job. Neither causes a restart.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -7,17 +7,17 @@ use api::{
 use plan::PortScope;
 use std::sync::Arc;
 
-/// What is asked for.
+/// A request to publish or unpublish a port.
 #[derive(Clone, Copy, Debug)]
 pub struct Request {
-    /// The port.
+    /// The port or port range.
     pub port: PublishedPort,
-    /// Publish it no longer.
+    /// Whether to unpublish the port instead of publishing it.
     pub remove: bool,
 }
 
 impl Request {
-    /// Adds the port or range to these, or takes it out. Taking out a part of a range leaves the rest.
+    /// Adds the port or range to `ports`, or removes it. Removing part of a range leaves the rest.
     pub fn apply(self, ports: &mut Vec<PublishedPort>) {
         let Self { port, remove } = self;
         if remove {
@@ -37,7 +37,7 @@ impl Request {
         fresh
     }
 
-    /// The template as wished for, if that can be.
+    /// Validates the request and returns the changed template.
     fn admit(self, state: &ClusterState, template: &PodTemplate, owner: &Name, reach: PortScope<'_>) -> Result<Arc<PodTemplate>> {
         let fresh = self.applied_to(template);
         if fresh.publish == template.publish {
@@ -58,7 +58,7 @@ impl Request {
     }
 }
 
-/// The container with the port, or without it.
+/// Returns the container's spec with the port published or unpublished.
 pub fn container(state: &ClusterState, spec: &ContainerSpec, request: Request) -> Result<ContainerSpec> {
     let plan = state.container_plans.get(&spec.name);
     let at = plan.and_then(|plan| plan.placement.as_ref()).map(|placement| &placement.server);
@@ -66,8 +66,8 @@ pub fn container(state: &ClusterState, spec: &ContainerSpec, request: Request) -
     Ok(ContainerSpec { template, ..spec.clone() })
 }
 
-/// The job with the port, or without it. That is no new revision, and holds for all earlier ones: whoever goes back to one wants its
-/// program back, and not a port that was closed since.
+/// Returns the job's spec with the port published or unpublished. The change creates no revision and applies to all earlier
+/// revisions too, so that a rollback restores the program without reopening a closed port.
 pub fn job(state: &ClusterState, spec: &JobSpec, request: Request) -> Result<JobSpec> {
     let template = request.admit(state, &spec.template, &spec.name, PortScope::Everywhere)?;
     let mut fresh = JobSpec { template, ..spec.clone() };

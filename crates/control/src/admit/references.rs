@@ -1,4 +1,4 @@
-//! What a template names has to be there: what files are made of, and what it comes after.
+//! Checks references between objects: the configs, secrets and start-order dependencies that a template names must exist.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -6,7 +6,8 @@ use api::{
     spec::{OnChange, PodTemplate, Source},
 };
 
-/// Refuses a template with texts of files that only the cluster itself gives, to what it makes of nouns.
+/// Rejects a user's template that contains rendered files. Only the cluster adds those, to the containers that it creates for
+/// resources.
 pub fn check_no_rendered_files(template: &PodTemplate) -> Result<()> {
     let mut files = template.containers.iter().flat_map(|container| &container.files);
     match files.find(|file| matches!(file.from, Source::Rendered(_))) {
@@ -18,7 +19,7 @@ pub fn check_no_rendered_files(template: &PodTemplate) -> Result<()> {
     }
 }
 
-/// Refuses an order in which none of those concerned would ever begin.
+/// Rejects a cycle in the start order, in which no member would ever start.
 pub fn check_start_order(state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
     match plan::dependency_cycle(state, name, template) {
         Some(circle) => Err(Error::usage(format!("each of these would come after the next, and none would begin: {circle}"))),
@@ -26,7 +27,8 @@ pub fn check_start_order(state: &ClusterState, name: &Name, template: &PodTempla
     }
 }
 
-/// Refuses a new job that avoids a name which no job or container has. Avoidance is mutual, so the later of two can declare it.
+/// Rejects a new job whose anti-affinity (`avoid`) names an unknown job or container. Avoidance is mutual, so whichever of the
+/// two is created later can declare it.
 pub fn check_avoided_exist(state: &ClusterState, job: &api::spec::JobSpec) -> Result<()> {
     let exists = |name: &Name| *name == job.name || state.containers.contains_key(name) || state.jobs.contains_key(name);
     match job.placement.avoid.iter().find(|name| !exists(name)) {
@@ -35,7 +37,7 @@ pub fn check_avoided_exist(state: &ClusterState, job: &api::spec::JobSpec) -> Re
     }
 }
 
-/// Refuses a template that names what is not there, or a signal that is none.
+/// Rejects a template that names a missing object or an invalid signal, or that cannot mount its volumes.
 pub fn check(state: &ClusterState, template: &PodTemplate) -> Result<()> {
     let is_there = |name: &Name| state.containers.contains_key(name) || state.jobs.contains_key(name);
     if let Some(after) = template.after.iter().find(|after| !is_there(&after.name)) {
@@ -56,7 +58,7 @@ pub fn check(state: &ClusterState, template: &PodTemplate) -> Result<()> {
     }
 }
 
-/// Refuses a change of a container or job that a record comes to.
+/// Rejects a direct change to a container or job that belongs to a resource.
 pub fn check_not_owned(state: &ClusterState, name: &str) -> Result<()> {
     let Some((kind, owner)) = state.owners.get(name) else { return Ok(()) };
     let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.as_str()));
@@ -64,7 +66,7 @@ pub fn check_not_owned(state: &ClusterState, name: &str) -> Result<()> {
     Err(error.hint(format!("see: {}{stop}; to remove it: {}", kind.command("show", owner), kind.command("delete", owner))))
 }
 
-/// The error for a noun that is not there, with the ones that are.
+/// Returns the error for an unknown resource, with suggestions from the existing ones.
 pub fn no_resource(state: &ClusterState, kind: Kind, name: &Name) -> Error {
     let word = kind.as_str();
     let error =
@@ -72,7 +74,7 @@ pub fn no_resource(state: &ClusterState, kind: Kind, name: &Name) -> Error {
     error.suggest(name.as_str(), state.records.of_kind(kind).map(|record| record.name.as_str()))
 }
 
-/// Refuses another name for a container that something finds by its present one.
+/// Rejects renaming a container that another object refers to by name.
 pub fn check_renamable(state: &ClusterState, name: &Name) -> Result<()> {
     let refused = |says: String, hint: String| Err(Error::conflict(format!("{says}, by that name")).hint(hint));
     if let Some(other) = plan::dependants(state, name).first() {

@@ -1,4 +1,4 @@
-//! Admission of nouns: what they come to has to be possible.
+//! Admission of resources: checks that the containers, jobs and port forwards that a resource expands to can be created.
 
 use super::{container, place};
 use api::{
@@ -10,10 +10,11 @@ use api::{
 use plan::PortScope;
 use std::sync::Arc;
 
-/// Largest size of all records together, as JSON, in bytes: a server is told all of them in one message if its containers have them all.
+/// The maximum total size of all records as JSON, in bytes. A server receives all of them in one message if its containers use
+/// them all.
 const MAX_TOTAL_BYTES: usize = 32 << 20;
 
-/// Refuses a record with which all would be larger than a server can be told.
+/// Rejects a record that would take the total size of all records over [`MAX_TOTAL_BYTES`].
 pub fn check_total_size(state: &ClusterState, record: &Record) -> Result<()> {
     let own = (record.spec.kind(), &record.name);
     let others = Kind::ALL.iter().flat_map(|kind| state.records.of_kind(*kind));
@@ -30,10 +31,10 @@ pub fn check_total_size(state: &ClusterState, record: &Record) -> Result<()> {
     Err(Error::usage(error).hint("put large files into an image or a volume"))
 }
 
-/// Smaller ones are not counted: ten thousand of them are a few megabytes.
+/// Records up to this size do not count towards the total: ten thousand of them take only a few megabytes.
 const SMALL_RECORD_BYTES: u64 = 1 << 10;
 
-/// Refuses a record whose containers could not be made as it says.
+/// Rejects a record whose containers, jobs or port forwards could not be created as specified.
 pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()> {
     let (own, before) = ((record.spec.kind(), record.name.clone()), state.records.get(record.spec.kind(), &record.name));
     let state = &plan::with_renames(state, record)?;
@@ -57,7 +58,7 @@ pub fn check(state: &ClusterState, record: &Record, now: Timestamp) -> Result<()
 
 fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: ContainerSpec, now: Timestamp) -> Result<()> {
     let moves = known.server != spec.server;
-    // One that is made anew says so by its time.
+    // A container that is being recreated has a new creation time, and may change its server.
     if moves && known.created == spec.created {
         return Err(Error::usage(format!("{} cannot move to another server", spec.name)).hint("delete it, and make it there"));
     }
@@ -65,13 +66,13 @@ fn check_changed_container(state: &ClusterState, known: &ContainerSpec, spec: Co
     validate::check(validate::pod(&spec.template))?;
     let new = spec.template.publish.iter().filter(|port| moves || !known.template.publish.contains(port));
     check_ports_free(state, &new.copied().collect::<Vec<_>>(), &spec.name, PortScope::On(spec.server.as_ref()))?;
-    // Other limits need room on the server, which the trial placement below finds out.
+    // Changed limits need capacity on the server, which the trial placement below checks.
     let limits = |spec: &ContainerSpec| spec.template.containers.first().map(|main| main.limits.clone());
     if !moves && limits(known) == limits(&spec) {
         let placed = state.container_plans.get(&spec.name).and_then(|plan| Some(plan.placement.as_ref()?.server.clone()));
         return plan::check_platform(state, &spec.template, placed.as_slice());
     }
-    // A promotion removes both primary and replica, so the new primary must be sure of its place.
+    // A promotion removes both primary and replica, so check first that the new primary can be placed.
     let (mut trial, name) = (state.clone(), spec.name.clone());
     trial.container_plans.remove(&name);
     trial.containers.insert(name.clone(), Arc::new(spec));

@@ -1,4 +1,4 @@
-//! Admission of what needs a record's secrets: one certificate that cannot be used would keep all sites of a server down.
+//! Admission checks that need a record's decrypted secrets. One unusable certificate would keep all sites of a web server down.
 
 use super::https;
 use api::{
@@ -8,10 +8,10 @@ use api::{
 use base64::Engine as _;
 use wire::encryption::Keys;
 
-/// Longest password of a database user, in bytes.
+/// The maximum length of a database user's password, in bytes.
 const PASSWORD_MAX: usize = 256;
 
-/// Refuses secrets that are missing, and new certificates and keys that are damaged or do not belong together.
+/// Rejects missing secrets, and new certificates and keys that are corrupt or do not match.
 pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Result<Record> {
     if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
         let error = Error::usage(format!("{what} is missing"));
@@ -29,7 +29,7 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Res
     Ok(record)
 }
 
-/// The warnings about the certificates that a request changes.
+/// Returns warnings about the certificates that a request changes.
 pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys) -> Vec<String> {
     https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), crate::clock::now())
 }
@@ -41,12 +41,12 @@ fn check_password(text: &str) -> Result<()> {
     Ok(())
 }
 
-/// A secret as its owner has it.
+/// Decrypts a secret and returns its plain text.
 pub fn decrypt_secret(secret: &Secret, secrets: &Keys) -> Result<String> {
     decrypt_text(secret.sealed.as_deref().unwrap_or_default(), secrets)
 }
 
-/// The same from its encrypted text.
+/// Decrypts the encrypted value of a secret and returns its plain text.
 pub fn decrypt_text(sealed: &str, secrets: &Keys) -> Result<String> {
     let wrong = || Error::usage("a key or password is not text in Base64");
     let value = base64::engine::general_purpose::STANDARD.decode(secrets.open(sealed)?).map_err(|_| wrong())?;

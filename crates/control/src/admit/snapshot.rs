@@ -1,14 +1,14 @@
-//! Snapshots of containers: their names, and going back to one.
+//! Admission of container snapshots: naming, finding and restoring them.
 
 use super::container;
 use crate::{image_commit, proxy};
 use api::{ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
 use std::sync::Arc;
 
-/// Longest name: it is part of an image's tag, and of lists.
+/// The maximum length of a snapshot's name, which is part of an image tag and appears in lists.
 const MAX_NAME_LEN: usize = 64;
 
-/// A name typed for a new snapshot, or the first free one of `snap0`, `snap1`….
+/// Validates the name requested for a new snapshot, or picks the first free one of `snap0`, `snap1`….
 pub fn choose_name(state: &ClusterState, container: &Name, asked: Option<&str>) -> Result<String> {
     let taken = |name: &str| state.images.contains_key(&image_commit::snapshot_name(container, name));
     let Some(asked) = asked else {
@@ -27,7 +27,7 @@ pub fn choose_name(state: &ClusterState, container: &Name, asked: Option<&str>) 
     Ok(asked.to_owned())
 }
 
-/// The snapshots of a container, oldest first.
+/// Returns the snapshots of a container, oldest first.
 pub fn list<'a>(state: &'a ClusterState, container: &Name) -> Vec<&'a Arc<ImageRecord>> {
     let own = |record: &&Arc<ImageRecord>| {
         record.is_internal() && record.snapshot().is_some() && record.source_container() == Some(container.as_str())
@@ -37,7 +37,7 @@ pub fn list<'a>(state: &'a ClusterState, container: &Name) -> Vec<&'a Arc<ImageR
     all
 }
 
-/// One of them; else an error with those that are nearest to it.
+/// Finds a container's snapshot by name. The error suggests similar names.
 pub fn find<'a>(state: &'a ClusterState, container: &Name, name: &str) -> Result<&'a Arc<ImageRecord>> {
     let all = list(state, container);
     if let Some(found) = all.iter().find(|record| record.snapshot() == Some(name)) {
@@ -51,8 +51,8 @@ pub fn find<'a>(state: &'a ClusterState, container: &Name, name: &str) -> Result
     Err(error.suggest(name, all.iter().filter_map(|record| record.snapshot())))
 }
 
-/// The container as it was: made again of the snapshot's image, with its name, address and place. Its present instance goes
-/// first, as if it had been removed: it was placed before this one was made.
+/// Returns the spec that recreates a container from a snapshot's image, with the same name, address and server. The spec's
+/// creation time is later than the current placement, so the planner removes the current instance first.
 pub fn restore(state: &ClusterState, spec: &ContainerSpec, image: &ImageRecord, now: Timestamp) -> Result<ContainerSpec> {
     let placement = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref());
     if let Some(server) = placement.map(|placement| &placement.server).or(spec.server.as_ref()) {

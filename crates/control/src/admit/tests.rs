@@ -1,4 +1,4 @@
-//! Admission through one door: a request on a small cluster, and what is said about it.
+//! Tests of admission: each sends a request to a small cluster and checks the resulting spec or error.
 
 use super::{
     container, image, job,
@@ -21,7 +21,8 @@ fn name(text: &str) -> Name {
     Name::parse("test", text).unwrap()
 }
 
-/// Two servers with 1G each, one lost, an image `web` and an image `bare` that names no program.
+/// Returns a cluster of three servers with 1G of memory each, of which `s3` is lost. It has an image `web`, and an image `bare`
+/// without a command.
 fn cluster() -> ClusterState {
     let mut state = ClusterState { next_instance: 10, ..ClusterState::default() };
     state.cluster = Some(Arc::new(api::spec::ClusterSpec {
@@ -96,7 +97,7 @@ fn container_spec(text: &str, template: PodTemplate) -> ContainerSpec {
     }
 }
 
-/// The cluster with a container `c1` on s1 at 10.0.1.9 that has port 80 of its server.
+/// Returns the test cluster with a container `c1` on s1 at 10.0.1.9 that publishes port 80.
 fn with_c1() -> ClusterState {
     let mut state = cluster();
     let template = template("web", |t| t.publish.push(port(80)));
@@ -253,7 +254,7 @@ fn reserved_names_are_rejected() {
         assert_eq!((expect_error(lone(word)).0, expect_error(of_job(word)).0), (kind, kind), "{word}");
         assert_eq!(container::check_name_available(&cluster, &name(word)).unwrap_err().kind, kind, "renamed to {word}");
     }
-    // A job's instances have names with their numbers: web-100000 is a label of DNS.
+    // An instance's name includes its slot number, and web-100000 must fit into one DNS label.
     let (fits, long) = ("a".repeat(56), "a".repeat(57));
     assert_eq!((of_job(&fits).unwrap(), lone(&long).unwrap()), (name(&fits), name(&long)));
     assert!(expect_error(of_job(&long)).1.contains("at most 56"));
@@ -291,7 +292,7 @@ fn upgrades_after_a_rollback_start_from_the_effective_revision() {
     state.job_plans.insert(spec.name.clone(), Arc::new(plan));
     let next = job::upgrade(&state, &spec, &with("C"), NOW).unwrap();
     assert_eq!((next.revision, keys(&next).as_str()), (4, "BC"), "what failed is no part of it");
-    // The next one is in force: back is where it came from, not what failed in between.
+    // With revision 4 in effect, a rollback returns to revision 2 and skips the failed revision 3.
     state.job_plans.clear();
     let back = UpgradeRequest { rollback: Some(0), ..UpgradeRequest::default() };
     assert_eq!(keys(&job::upgrade(&state, &next, &back, NOW).unwrap()), "B");
@@ -359,7 +360,7 @@ fn images_are_found_by_name_tag_and_digest() {
     assert_eq!(error.hint.as_deref(), Some("did you mean web:latest?"));
 }
 
-/// An image of `c1`: a snapshot when it is given a name.
+/// Returns an image committed from `c1`. With a name, the image is a snapshot.
 fn image_of_c1(named: Option<&str>, digest: &str) -> ImageRecord {
     let mut config = api::image::ImageConfig { command: vec!["/bin/web".to_owned()], ..Default::default() };
     config.labels.insert(COMMIT_LABEL.to_owned(), "c1".to_owned());
@@ -396,7 +397,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     assert_eq!(cluster.containers["c1"].template.containers[0].image.name, "web", "the base stays as it is");
     let base = crate::image_commit::base_of(&seen, &spec.template).unwrap();
     assert_eq!(base.name.as_str(), "c1");
-    // Made of the base afresh, it goes from one image to the other and back.
+    // Upgrade the job to a new commit of its base, then roll it back.
     let next = image_of_c1(None, "sha256:ffff");
     add_image(&mut seen, &next);
     let afresh = UpgradeRequest { image: Some(next.name.clone()), ..UpgradeRequest::default() };
@@ -405,7 +406,7 @@ fn a_job_of_a_container_is_made_of_its_image_and_finds_its_base_again() {
     let back = UpgradeRequest { rollback: Some(0), ..UpgradeRequest::default() };
     let spec = job::upgrade(&seen, &spec, &back, NOW).unwrap();
     assert_eq!(spec.template.containers[0].image.digest.as_deref(), Some("sha256:0123456789abcdef"));
-    // An image a person named is not looked at as a container's.
+    // An image that the user named is not treated as a commit of a container.
     assert_eq!(crate::image_commit::base_of(&seen, &template("web", |_| {})), None);
 }
 
@@ -424,7 +425,7 @@ fn images_used_by_containers_jobs_or_old_revisions_are_not_deleted() {
     cluster.jobs.insert(spec.name.clone(), Arc::new(spec));
     assert_eq!(image::deletion_blocker(&cluster, &new).as_deref(), Some("job web"));
     assert_eq!(image::deletion_blocker(&cluster, &old).as_deref(), Some("job web"), "it may go back to it");
-    // A snapshot of the same content: the name may go, the content may not.
+    // A snapshot with the same content: its name may be deleted, but the content must stay.
     let snapshot = image_of_c1(Some("before"), &old.digest);
     add_image(&mut cluster, &snapshot);
     assert_eq!(image::deletion_blocker(&cluster, &snapshot), None);

@@ -9,18 +9,18 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Transfers that copy at a time. Each takes a thread and the disk on two servers.
+/// The maximum number of transfers that copy at the same time. Each uses a thread and the disk on two servers.
 const COPYING_MAX: usize = 16;
-/// The lowest bandwidth per second. With less, the sender would take the receiver for stalled.
+/// The lowest allowed bandwidth limit, per second. Below it, the sender would treat the receiver as stalled.
 const BANDWIDTH_MIN: Bytes = Bytes(256 << 10);
 
-/// The instance of a container, if it has one that is not being replaced.
+/// Returns the placement of a container, unless it has none or is being recreated.
 pub fn current_placement<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Placement> {
     let spec = state.containers.get(name)?;
     state.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))
 }
 
-/// The transfer that a request asks for. It is not checked yet.
+/// Builds the transfer for a request, without validating it.
 pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferRequest, now: Timestamp) -> Result<Transfer> {
     let container = source.name.clone();
     let unplaced = || Error::not_placed(format!("container {container} is on no server yet"));
@@ -34,7 +34,7 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
     };
     let power = if request.start { Power::On } else { Power::Off };
     let mut target = ContainerSpec { name: name.clone(), server: Some(to.clone()), address: None, power, ..source.clone() };
-    // Nobody waits for its first output there.
+    // No client will attach for the container's first output on the target.
     Arc::make_mut(&mut target.template).containers.iter_mut().for_each(|container| container.foreground = None);
     let view = TransferView {
         id: InstanceId(state.next_instance.max(1)),
@@ -69,7 +69,8 @@ pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferReq
     })
 }
 
-/// A copy takes no clients from its source. Its volumes get names of their own, because containers are placed by those names.
+/// Adapts a spec for a copy. The copy gets no ports, aliases or host names, so that it takes no traffic from its source. Its
+/// local volumes are renamed, because containers are placed by volume name.
 fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
@@ -82,7 +83,8 @@ fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp)
     ContainerSpec { hosts: Vec::new(), avoid: Vec::new(), offers: Offers::default(), remove_on_exit: false, created, ..spec }
 }
 
-/// The name of a volume in a copy of its container. The copy of an anonymous volume must not look like one of a job.
+/// Returns the name of a volume in a copy of its container. The copy of an anonymous volume must not be named like a job's
+/// volume.
 pub fn copy_name(container: &Name, volume: &str) -> String {
     match api::volume::anonymous::Slot::from_volume_name(volume) {
         Some(_) => format!("{container}-{}", volume.replace('.', "-")),
@@ -90,7 +92,7 @@ pub fn copy_name(container: &Name, volume: &str) -> String {
     }
 }
 
-/// Refuses a transfer that cannot succeed, before anything is copied.
+/// Rejects a transfer that cannot succeed, before anything is copied.
 pub fn check(state: &ClusterState, transfer: &Transfer, now: Timestamp) -> Result<()> {
     let view = &transfer.view;
     [&view.to, &view.from].into_iter().try_for_each(|server| container::check_server_alive(state, server))?;
@@ -109,7 +111,7 @@ pub fn check(state: &ClusterState, transfer: &Transfer, now: Timestamp) -> Resul
     check_target_volumes_free(state, transfer)
 }
 
-/// Refuses a change of a container that is being transferred, or of the name that it is to get.
+/// Rejects a change to a container that is being transferred, or to the name that it will have on the target.
 pub fn check_not_transferring(state: &ClusterState, name: &str) -> Result<()> {
     let Some(Transfer { view, .. }) = state.transfers.values().find(|one| one.locks(name)).map(AsRef::as_ref) else {
         return Ok(());
@@ -119,7 +121,7 @@ pub fn check_not_transferring(state: &ClusterState, name: &str) -> Result<()> {
         .hint(format!("wait, or: roost transfer cancel {}", view.container)))
 }
 
-/// Refuses a bandwidth that is too low.
+/// Rejects a bandwidth limit that is too low.
 pub fn check_bandwidth(bandwidth: Option<Bytes>) -> Result<()> {
     if bandwidth.is_some_and(|bandwidth| bandwidth < BANDWIDTH_MIN) {
         return Err(Error::usage(format!("the bandwidth is too low: use at least {BANDWIDTH_MIN}")));
@@ -127,7 +129,7 @@ pub fn check_bandwidth(bandwidth: Option<Bytes>) -> Result<()> {
     Ok(())
 }
 
-/// Only the move of a volume changes the holder in its record.
+/// Rejects a transfer that involves a local volume with a record. Only a volume move changes the holder in such a record.
 fn check_no_recorded_volumes(state: &ClusterState, Transfer { view, target, .. }: &Transfer) -> Result<()> {
     let TransferView { container, to, moves, .. } = view;
     match plan::storage::volume::local(state, &target.template).find(|name| state.volumes.contains_key(*name)) {
@@ -138,7 +140,7 @@ fn check_no_recorded_volumes(state: &ClusterState, Transfer { view, target, .. }
     }
 }
 
-/// Refuses a container that depends on its present server.
+/// Rejects a container that depends on its current server's architecture, paths or addresses.
 pub fn check_portable(state: &ClusterState, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
     let TransferView { container, from, to, .. } = view;
     let [here, there] = [from, to].map(|server| state.servers.get(server).map_or("", |server| &server.facts.arch));
@@ -177,7 +179,8 @@ fn check_movable(state: &ClusterState, Transfer { view, source, .. }: &Transfer)
     }
 }
 
-/// Nothing on the target is overwritten, and no other transfer is about to create or remove one of these volumes.
+/// Checks that no volume on the target would be overwritten, and that no other transfer is about to create or remove one of these
+/// volumes.
 fn check_target_volumes_free(state: &ClusterState, transfer: &Transfer) -> Result<()> {
     let to = &transfer.view.to;
     for volume in plan::storage::volume::local(state, &transfer.target.template) {
@@ -195,7 +198,7 @@ fn check_target_volumes_free(state: &ClusterState, transfer: &Transfer) -> Resul
     Ok(())
 }
 
-/// Refuses volumes that any instance on a server mounts.
+/// Rejects a template whose local volumes are mounted by any instance on `server`.
 fn check_volumes_unused(state: &ClusterState, server: &Name, template: &PodTemplate) -> Result<()> {
     for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
         let theirs = match owner {
@@ -212,7 +215,7 @@ fn check_volumes_unused(state: &ClusterState, server: &Name, template: &PodTempl
     Ok(())
 }
 
-/// The instance on the target, as the planner would place it now.
+/// Returns the placement that the planner would give the container on the target now.
 pub fn target_placement(state: &ClusterState, transfer: &Transfer, now: Timestamp) -> Result<Placement> {
     let (view, mut trial) = (&transfer.view, state.clone());
     if current_placement(state, &view.container).is_none_or(|source| source.id != transfer.placement.id) {
@@ -234,14 +237,14 @@ pub fn target_placement(state: &ClusterState, transfer: &Transfer, now: Timestam
     };
     let mut placement = Placement { id: view.id, reason: format!("transferred from {}", view.from), ..planned(&trial)? };
     if view.moves {
-        // The planner keeps those of its addresses that are valid on the target.
+        // The planner keeps those of the container's addresses that are valid on the target.
         placement.leases.clone_from(&transfer.placement.leases);
     }
     trial.container_plans.insert(view.name.clone(), Arc::new(ContainerPlan { placement: Some(placement), waiting: Vec::new() }));
     planned(&trial)
 }
 
-/// What a transfer does, then what will be different on the target.
+/// Returns lines for the user that describe the transfer and what will be different on the target.
 pub fn summary(transfer: &Transfer) -> Vec<String> {
     let TransferView { container, from, name, to, moves, .. } = &transfer.view;
     let mut lines = vec![format!("{} {from}:{container} to {to}:{name}", if *moves { "move" } else { "copy" })];

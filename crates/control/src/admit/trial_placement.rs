@@ -1,4 +1,4 @@
-//! The trial placement: would the planner find a place for it, as the cluster is now?
+//! Trial placement: checks whether the planner could place a container or job in the current cluster.
 
 use api::{
     ClusterState, Error, Name, Result, Target, Timestamp,
@@ -7,7 +7,7 @@ use api::{
 use plan::Proposal;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Plans a snapshot that has the new spec in it, and refuses when anything of `name` would have to wait for a place.
+/// Runs the planner on a cluster state that includes the new spec. Fails if any instance of `name` cannot be placed.
 pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Proposal> {
     let mut state = state.clone();
     clear_start_order(&mut state, name);
@@ -18,7 +18,7 @@ pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Propos
         plan::remedy(&plan::apply(state, &proposal), &target, now)
     };
     let job = proposal.jobs.iter().find(|(job, _)| job == name).and_then(|(_, plan)| plan.as_ref());
-    // A slot that pauses after a failure has not been refused a place.
+    // A slot that is backing off after a failure does not count as unplaceable.
     let placeless: Vec<_> = job.iter().flat_map(|plan| &plan.waiting).filter(|waiting| !waiting.paused).collect();
     if let Some(first) = placeless.first() {
         let count = state.jobs.get(name).map_or(0, |spec| spec.count);
@@ -36,7 +36,7 @@ pub fn place(state: &ClusterState, name: &Name, now: Timestamp) -> Result<Propos
     Ok(proposal)
 }
 
-/// With the reasons, and with what can be done about them.
+/// Adds the planner's reasons and a suggested fix to an error.
 fn with_reasons(mut error: Error, reasons: &[String], fix: Option<String>) -> Error {
     error.details = reasons.to_vec();
     match fix {
@@ -45,7 +45,7 @@ fn with_reasons(mut error: Error, reasons: &[String], fix: Option<String>) -> Er
     }
 }
 
-/// Where these new containers would go if all were placed now, those of them that have a place.
+/// Returns the server that each of these new containers would get if all were placed now. Omits those that cannot be placed.
 pub fn predict_servers(state: &ClusterState, names: &[Name], now: Timestamp) -> BTreeMap<Name, Name> {
     let mut state = state.clone();
     names.iter().for_each(|name| clear_start_order(&mut state, name));
@@ -54,7 +54,8 @@ pub fn predict_servers(state: &ClusterState, names: &[Name], now: Timestamp) -> 
     places.filter(|(name, _)| names.contains(name)).collect()
 }
 
-/// As if nothing had to come before it: whether there is room is asked now.
+/// Removes the start-order dependencies of a container or job, so that the trial checks its capacity now instead of waiting for
+/// them.
 fn clear_start_order(state: &mut ClusterState, name: &Name) {
     let free = |template: &Arc<PodTemplate>| Arc::new(PodTemplate { after: Vec::new(), ..template.as_ref().clone() });
     if let Some(spec) = state.containers.get_mut(name).filter(|spec| !spec.template.after.is_empty()) {

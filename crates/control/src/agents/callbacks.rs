@@ -1,6 +1,7 @@
-//! Connections to agents that accept none. Such an agent listens for numbered calls, and opens a connection to the manager for each.
+//! Callback connections to agents that accept no inbound connections. Such an agent listens for numbered calls, and opens a
+//! connection to the manager for each.
 //!
-//! Every stream has a TCP connection of its own, so a large copy does not delay a terminal.
+//! Every stream has its own TCP connection, so a large copy does not delay a terminal.
 
 use api::{Error, Name, Result};
 use base::sync::IgnorePoison as _;
@@ -16,23 +17,23 @@ use tokio::{
 };
 use wire::Upgraded;
 
-/// Time for an agent to call back: enough for it to restart first.
+/// How long an agent may take to call back. Long enough for it to restart first.
 const CALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Calls that may wait for one agent.
+/// The maximum number of pending calls to one agent.
 const WAITING_MAX: usize = 1024;
 
-/// The calls to all servers.
+/// The pending callback requests of all servers.
 #[derive(Default)]
 pub struct Callbacks(Mutex<HashMap<Name, watch::Sender<Queue>>>);
 
-/// The calls to one server.
+/// The pending callback requests of one server.
 #[derive(Default)]
 struct Queue {
     waiting: BTreeMap<u64, oneshot::Sender<Upgraded>>,
     last_call: u64,
-    /// Number of the newest listener. Older ones end: their connections may be dead without our knowing.
+    /// The number of the newest listener. Older listeners end, because their connections may have died unnoticed.
     listener: u64,
-    /// The connection of the newest listener has ended.
+    /// Whether the connection of the newest listener has ended.
     hung_up: bool,
 }
 
@@ -41,7 +42,7 @@ impl Callbacks {
         self.0.lock().ignore_poison().entry(server.clone()).or_default().clone()
     }
 
-    /// A connection to the port of a server's agent.
+    /// Asks a server's agent to call back, and returns the resulting connection to the agent's API.
     pub async fn dial(&self, server: &Name) -> Result<Upgraded> {
         let (sender, answered) = oneshot::channel();
         self.queue(server).send_modify(|queue| {
@@ -56,7 +57,7 @@ impl Callbacks {
         })
     }
 
-    /// The numbers of the calls that wait for a server, and of all later ones.
+    /// Streams the numbers of a server's pending and future calls. Replaces any earlier listener.
     pub fn listen(&self, server: &Name) -> impl Stream<Item = u64> + use<> {
         let mut listener = Listener { queue: self.queue(server), number: 0, last_sent: 0 };
         listener.queue.send_modify(|queue| {
@@ -67,14 +68,15 @@ impl Callbacks {
         stream::unfold(listener, |mut listener| async move { Some((listener.next().await?, listener)) })
     }
 
-    /// Takes the caller that waits under this number.
+    /// Removes the pending call with this number, and returns the channel on which its caller awaits the connection.
     pub fn take_pending(&self, server: &Name, call: u64) -> Option<oneshot::Sender<Upgraded>> {
         let mut caller = None;
         self.queue(server).send_modify(|queue| caller = queue.waiting.remove(&call));
         caller
     }
 
-    /// Whether the machine of a silent agent lives. A kernel closes the connections of a process that ends; a dead machine closes nothing.
+    /// Whether the machine of a silent agent is still up. A kernel closes the connections of a process that exits, while a dead
+    /// machine closes nothing.
     pub async fn is_machine_up(&self, server: &Name) -> bool {
         let hung_up = self.queue(server).borrow().hung_up;
         hung_up || self.dial(server).await.is_ok()

@@ -1,4 +1,4 @@
-//! Clients to the agents' own APIs, one for each server, made when first needed.
+//! HTTP clients for the agents' APIs, one per server, created on first use.
 
 mod callbacks;
 
@@ -11,11 +11,11 @@ use std::{
 };
 use wire::{client::Client, identity::Identity};
 
-/// The clients.
+/// A cache of one API client per agent.
 pub struct Agents {
     identity: Identity,
     clients: Mutex<HashMap<Name, (Route, Client)>>,
-    /// To the servers that accept no inbound connection.
+    /// The callback connections for servers that accept no inbound connection.
     pub calls: Arc<callbacks::Callbacks>,
 }
 
@@ -27,12 +27,12 @@ struct Route {
 }
 
 impl Agents {
-    /// Speaks with the manager's identity.
+    /// Creates an empty cache whose clients authenticate with the manager's identity.
     pub fn new(identity: Identity) -> Self {
         Self { identity, clients: Mutex::default(), calls: Arc::default() }
     }
 
-    /// The client to a server's agent.
+    /// Returns the client for a server's agent.
     pub fn client(&self, server: &ServerSpec) -> Result<Client> {
         let address = SocketAddr::new(server.address, path::AGENT_PORT);
         let route = Route { address, is_direct: server.accepts_inbound() };
@@ -59,7 +59,7 @@ impl Agents {
     }
 }
 
-/// Says which server did not answer when a call to its agent failed.
+/// Adds the server's name to the error if its agent was unreachable.
 pub fn with_server_name(server: &Name, error: Error) -> Error {
     if error.kind == api::Kind::Unreachable {
         Error { message: format!("server {server} does not answer"), details: vec![error.message], ..error }

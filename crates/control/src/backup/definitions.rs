@@ -1,7 +1,8 @@
 //! The configs, secrets and jobs in a restore point.
 //!
-//! A cluster's backup has them in its copy of the store. The backup of a container or job has a store of the same form with only its
-//! own records, so both are read alike. Its secrets are encrypted with a new key, so that the cluster's key stays out of its repository.
+//! A cluster backup has them in its copy of the store. The backup of a container or job has a store of the same form with only
+//! its own records, so both are read the same way. The secrets in the latter are encrypted with a new key, so that the cluster's
+//! key stays out of its repository.
 
 use super::recover;
 use crate::store_codec::encode;
@@ -16,7 +17,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::encryption::{Keys, SealKey};
 
-/// The configs and secrets that a template mounts.
+/// Returns the configs and secrets that a template mounts.
 pub fn mounted_resources(template: &PodTemplate) -> BTreeSet<(Kind, &Name)> {
     template.containers.iter().flat_map(|member| &member.files).filter_map(|file| file.from.resource()).collect()
 }
@@ -35,13 +36,14 @@ impl Store {
     fn put_job(&mut self, state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
         self.put(store_key::for_name(store_key::JOBS, name), state.jobs.get(name))?;
         self.put(store_key::for_name(store_key::JOB_PLANS, name), state.job_plans.get(name))?;
-        // A job may share its name with the container that it was made from.
+        // A job may share its name with the container that it was created from.
         self.put(store_key::for_name(store_key::CONTAINERS, name), state.containers.get(name))?;
         template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", store_key::VOLUMES), state.volumes.get(volume)))
     }
 }
 
-/// The records that a container or job needs, and a warning for each that cannot be saved. Other subjects have none.
+/// Exports the records that a container or job needs, with a warning for each that cannot be saved. Other subjects have no such
+/// records.
 pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<(Option<ManagerState>, Vec<String>)> {
     let template = match subject {
         Subject::Container(name) => cluster.containers.get(name).map(|spec| &spec.template),
@@ -70,10 +72,10 @@ pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<
     Ok(((!state.store.is_empty()).then_some(state), warnings))
 }
 
-/// The records of a restore point. The default has none, as in a container's restore point of an earlier release.
+/// The records in a restore point. The default value is empty, like a container's restore point from an earlier release.
 #[derive(Default)]
 pub struct Definitions {
-    /// The saved records, not expanded.
+    /// The saved records. Resources are not expanded to their containers and jobs.
     pub state: ClusterState,
     keys: Vec<SealKey>,
 }
@@ -88,7 +90,7 @@ impl Definitions {
         self.state.records.of_kind(Kind::Secret).try_for_each(|record| self.spec(Kind::Secret, &record.name).map(drop))
     }
 
-    /// A config or secret in the form of a request, with a secret's value decrypted.
+    /// Returns a saved config or secret in the form of a request, with a secret's value decrypted.
     pub fn spec(&self, kind: Kind, name: &Name) -> Result<Option<Spec>> {
         let Some(record) = self.state.records.get(kind, name) else { return Ok(None) };
         let Spec::Secret(Secret { sealed: Some(sealed), .. }) = &record.spec else { return Ok(Some(record.spec.clone())) };

@@ -12,7 +12,7 @@ use plan::backup::{
     retention::{Expiry, Retention},
 };
 
-/// The most holds in a backup's status, whose size is limited. Older ones still apply.
+/// The maximum number of holds listed in a backup's status, whose size is limited. Older holds still apply.
 const HOLDS_MAX: usize = 200;
 
 pub async fn run(job: &BackupContext) -> Result<Completion> {
@@ -31,7 +31,8 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     Ok(Completion { summary: "removed expired restore points".to_owned(), warnings })
 }
 
-/// The repository's snapshots. Earlier releases did not tag their volumes, so those tags are filled in from each snapshot's index.
+/// Lists the repository's restic snapshots. Earlier releases did not tag their volumes, so those tags are filled in from each
+/// snapshot's index.
 async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
@@ -43,7 +44,7 @@ async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSn
     Ok(all)
 }
 
-/// Lets the restore points that are held now expire like any others.
+/// Releases all current holds, so that the held restore points expire like any others.
 pub async fn release(job: &BackupContext, dry_run: bool) -> Result<ChangeSummary> {
     // A run in progress may add a hold that the user has not seen.
     if let Some(activity) = job.control.backups.activity(job.name.as_str()) {

@@ -1,4 +1,4 @@
-//! Containers that are made from a backup.
+//! Creates and removes the containers that restores and backup proofs need.
 
 use super::session::Session;
 use crate::{
@@ -15,10 +15,10 @@ use api::{
 };
 use std::time::Duration;
 
-/// Longest wait for a container to be placed or removed, and for a report.
+/// The longest wait for a container to be placed or removed, and for a report.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The cluster once something holds, or when patience ends.
+/// Waits until `condition` is true or [`WAIT_TIMEOUT`] has passed, and returns the cluster state at that time.
 pub async fn wait_for_state(control: &Control, condition: impl Fn(&ClusterState) -> bool) -> ClusterState {
     let _ = tokio::time::timeout(WAIT_TIMEOUT, control.cache.subscribe().wait_for(|cached| condition(&cached.state))).await;
     control.cache.current().state
@@ -30,7 +30,7 @@ pub async fn put(control: &Control, spec: &ContainerSpec) -> Result<()> {
         .map(drop)
 }
 
-/// Creates a stopped container, and gives it the fetched files of its original.
+/// Creates a stopped container, and installs the fetched files of the original container in it.
 pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &Workload) -> Result<Placement> {
     let control = &session.job.control;
     put(control, spec).await?;
@@ -50,7 +50,7 @@ pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &
     Ok(at)
 }
 
-/// Removes the throw-away containers of some backups, and waits until they are gone.
+/// Removes the throw-away proof containers of the backups that match `is_selected`, and waits until they are gone.
 pub async fn remove_proofs(control: &Control, is_selected: impl Fn(&str) -> bool) -> Result<()> {
     let containers = control.cache.current().state.containers;
     let proofs =

@@ -1,4 +1,5 @@
-//! Metrics of backups. A time that has never been is 0, so that an alert on age also catches a backup that never worked.
+//! Metrics of backups. The timestamp of something that never happened is 0, so that an alert on age also catches a backup that
+//! never worked.
 
 use api::backup::BackupView;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
-//! Backups: the manager schedules them and leads each step; agents and their workers move the data.
+//! Backups: the manager schedules them and drives each step, while agents and their workers move the data.
 //!
-//! A backup does one piece of work at a time, and so does a repository. Only outcomes are stored. Work that is cut off leaves no
-//! restore point, and is still due afterwards.
+//! Each backup, and each repository, runs one operation at a time. Only outcomes are stored. An interrupted operation leaves no
+//! restore point and is still due afterwards.
 
 mod definitions;
 pub mod expire;
@@ -30,20 +30,20 @@ use api::{
 use plan::backup::contents;
 use session::Session;
 
-/// One backup, as it was when a piece of work began.
+/// A backup's definition as it was when an operation (run, proof, prune or restore) started.
 #[derive(Clone)]
 pub struct BackupContext {
     control: Control,
     name: Name,
     spec: Backup,
-    /// See [`Status::of`].
+    /// Identifies the backup that a stored status belongs to. See [`Status::of`].
     identity: String,
 }
 
-/// What a piece of work has to report when it succeeds.
+/// The result of a successful backup operation.
 #[derive(Default)]
 pub struct Completion {
-    /// Empty if nothing had to be done.
+    /// A one-line description for the user. Empty if there was nothing to do.
     summary: String,
     warnings: Vec<String>,
 }
@@ -55,14 +55,14 @@ impl From<String> for Completion {
 }
 
 impl BackupContext {
-    /// None if the record is no backup.
+    /// Returns `None` if the record is not a backup.
     fn from_record(control: &Control, record: &Record) -> Option<Self> {
         let Spec::Backup(spec) = &record.spec else { return None };
         let identity = format!("{} {} {}", record.created.0, spec.subject, spec.to);
         Some(Self { control: control.clone(), name: record.name.clone(), spec: spec.clone(), identity })
     }
 
-    /// The backup of this name.
+    /// Finds the backup with this name.
     pub fn find(control: &Control, state: &ClusterState, name: &Name) -> Result<Self> {
         let found = state.records.get(Kind::Backup, name).and_then(|record| Self::from_record(control, record));
         found.ok_or_else(|| admit::references::no_resource(state, Kind::Backup, name))
@@ -113,18 +113,19 @@ impl BackupContext {
         })
     }
 
-    /// The same with the secrets that are stored now. A key rotation during long work makes the old ones unreadable.
+    /// Reloads the backup with the secrets that are stored now. A key rotation during a long operation makes the old ones
+    /// unreadable.
     fn reload(&self) -> Result<Self> {
         Self::find(&self.control, &self.cluster_state(), &self.name)
     }
 
-    /// The first of these servers that answers, else the manager's own.
+    /// Returns the first of these servers that is alive, or else the manager's own server.
     fn first_alive(&self, wanted: impl IntoIterator<Item = Name>) -> Name {
         let state = self.cluster_state();
         wanted.into_iter().find(|server| state.liveness(server) == Liveness::Alive).unwrap_or_else(|| self.control.server.clone())
     }
 
-    /// The server that writes the last snapshot of a run.
+    /// Returns the server that writes the last restic snapshot of a run.
     fn lead_server(&self, servers: &[Name]) -> Name {
         match self.spec.subject {
             Subject::Cluster => self.control.server.clone(),
@@ -133,13 +134,13 @@ impl BackupContext {
         }
     }
 
-    /// A server that probably reaches the repository.
+    /// Returns a server that can probably reach the repository.
     fn reader_server(&self) -> Name {
         let servers = contents::servers(&self.cluster_state(), &self.spec.subject).unwrap_or_default();
         self.first_alive(self.status().server.into_iter().chain([self.lead_server(&servers)]))
     }
 
-    /// The restore points of its subject, oldest first, including those that other backups or clusters have made.
+    /// Lists the restore points of the backup's subject, oldest first, including those that other backups or clusters created.
     pub async fn points(&self, server: Option<Name>) -> Result<Vec<Point>> {
         let saved = Session::open(self, &server.unwrap_or_else(|| self.reader_server())).await?.list().await?;
         let (mut points, held) = (Point::from_snapshots(&saved), self.status().held);
@@ -149,7 +150,7 @@ impl BackupContext {
     }
 
     fn view(self) -> BackupView {
-        // In this order: work stores its outcome before it ends.
+        // Read the activity before the status, because an operation stores its outcome before it clears its activity.
         let (activity, status) = (self.control.backups.activity(self.name.as_str()), self.status());
         let next = (!self.spec.paused).then(|| plan::backup::next_run(&self.spec, &status).max(crate::clock::now()));
         let Backup { subject, to, every, keep, keep_daily, keep_weekly, keep_monthly, .. } = self.spec;
@@ -157,17 +158,17 @@ impl BackupContext {
     }
 }
 
-/// Every backup.
+/// Returns the API view of every backup.
 pub fn views(control: &Control) -> Vec<BackupView> {
     BackupContext::all(control).into_iter().map(BackupContext::view).collect()
 }
 
-/// Refuses a backup whose subject is missing or whose repository cannot be opened. Creates a repository that is new to it.
+/// Rejects a backup whose subject is missing or whose repository cannot be opened. For a new backup, creates the repository.
 pub async fn check_and_init(control: &Control, state: &ClusterState, record: &Record, dry_run: bool) -> Result<()> {
     let Some(job) = BackupContext::from_record(control, record) else { return Ok(()) };
     let (access, before) = (job.access()?, BackupContext::find(control, state, &record.name).ok());
     let is_new = before.as_ref().is_none_or(|before| before.identity != job.identity);
-    // A paused backup may only be there to restore something that is gone.
+    // A paused backup may exist only to restore a subject that is gone.
     if is_new && !job.spec.paused {
         contents::servers(state, &job.spec.subject)?;
     }
@@ -176,6 +177,6 @@ pub async fn check_and_init(control: &Control, state: &ClusterState, record: &Re
     }
     let mut session = Session::open_with_access(&job, &job.reader_server(), &access).await?;
     let opened = if is_new { session.quick_task(Task::Create).await } else { session.list().await.map(drop) };
-    // The request is at fault, and not the manager.
+    // Report the failure as an error in the request, not in the manager.
     opened.map_err(|error| if error.kind == api::Kind::Failed { Error { kind: api::Kind::Usage, ..error } } else { error })
 }

@@ -1,4 +1,4 @@
-//! The work that is under way in this process.
+//! Tracks the backup operations that are running in this process.
 
 use api::{Error, Name, Result};
 use base::sync::IgnorePoison as _;
@@ -8,16 +8,16 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// By the backup's name.
+/// The running operations, by backup name.
 #[derive(Default)]
 pub struct Operations(Mutex<BTreeMap<Name, Entry>>);
 
-/// One piece of work.
+/// One running backup operation.
 #[derive(Clone)]
 pub struct Entry {
     activity: String,
     repository: String,
-    /// Shared by all work on one repository, because restic fails on a lock instead of waiting for it.
+    /// Serialises all operations on one repository, because restic fails on a lock instead of waiting for it.
     pub repository_lock: Arc<tokio::sync::Mutex<()>>,
     pub cancel: CancellationToken,
 }
@@ -58,12 +58,12 @@ impl Operations {
         }
     }
 
-    /// What a backup is doing.
+    /// Returns a description of the backup's current step, or `None` if it is idle.
     pub fn activity(&self, name: &str) -> Option<String> {
         self.lock().get(name).map(|entry| entry.activity.clone())
     }
 
-    /// Interrupts it.
+    /// Cancels the backup's running operation, if there is one.
     pub fn cancel(&self, name: &Name) {
         self.lock().get(name).iter().for_each(|entry| entry.cancel.cancel());
     }

@@ -1,4 +1,4 @@
-//! The store of a cluster's backup, made ready for a new manager.
+//! Prepares the store from a cluster backup for use by a new manager.
 
 use crate::{
     leader,
@@ -21,12 +21,13 @@ use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 use store::{Commit, Store};
 use wire::{encryption::SealKey, identity::Authority};
 
-/// What refers to things that no backup has: the log of events, pushed indexes, and transfers. Join tokens may have been spent.
+/// The key prefixes that are not restored. They refer to things that no backup contains (the event log, pushed indexes and
+/// transfers), or to join tokens, which may have been used since.
 const DROPPED_PREFIXES: [&str; 4] = [store_key::WEBHOOKS, store_key::REGISTRY_MANIFESTS, store_key::TRANSFERS, store_key::TOKENS];
-/// Instance ids that are skipped. Surviving servers may have instances that were made after the backup.
+/// How many instance ids are skipped. Surviving servers may have instances that were created after the backup.
 const SKIPPED_IDS: u64 = 1 << 20;
 
-/// Reads the records and the keys of a saved store.
+/// Decodes the records and the encryption keys of a saved store.
 pub(super) fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
     let mut cached = CachedState::default();
     let read = state.store.iter().try_for_each(|(key, value)| cached.apply_change(key, Some((value.as_bytes(), 0))));
@@ -34,17 +35,17 @@ pub(super) fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>
     Ok((cached.state, state.keys.split_whitespace().map(SealKey::from_hex).collect::<Result<_>>()?))
 }
 
-/// A saved store.
+/// The contents of a saved store, ready to be adapted and written for a new manager.
 pub struct RecoveredStore {
     entries: BTreeMap<String, Bytes>,
-    /// Its nouns, not expanded. Changes of them are written with it.
+    /// The saved cluster state, with resources not expanded. [`Self::write`] stores any changes made to it.
     pub state: ClusterState,
     /// The cluster's CA.
     pub authority: Authority,
 }
 
 impl RecoveredStore {
-    /// Fails unless every record can be read, and the CA and the keys of secrets are there.
+    /// Decodes a saved store. Fails unless every record can be read, and the CA and the encryption keys for secrets are present.
     pub fn read(state: &ManagerState) -> Result<Self> {
         let (cluster, keys) = decode(state)?;
         if !cluster.keyring.keys.iter().all(|id| keys.iter().any(|key| key.id() == *id)) {
@@ -55,7 +56,8 @@ impl RecoveredStore {
         Ok(Self { entries, state: cluster, authority: Authority::from_pem(&state.authority, &state.authority_key)? })
     }
 
-    /// Fits the state to what was saved with it. With `gather`, the manager becomes the only server. Returns notes for a person.
+    /// Adapts the state to the data that was saved with it. With `gather`, the manager becomes the only server. Returns notes for
+    /// the user.
     pub fn adapt(&mut self, manager: &ServerSpec, parts: &ServerContents, gather: bool) -> Result<Vec<String>> {
         let (before, state) = (self.state.clone(), &mut self.state);
         state.servers.insert(manager.name.clone(), Arc::new(manager.clone()));
@@ -74,7 +76,7 @@ impl RecoveredStore {
         Ok(notes)
     }
 
-    /// A rehearsal must not write to the repositories of the real cluster, nor expire its restore points.
+    /// Pauses all backups. A trial recovery must not write to the repositories of the real cluster or expire its restore points.
     fn pause_backups(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
         for mut record in self.state.records.clone().all().map(|record| Record::clone(record)) {
@@ -99,7 +101,7 @@ impl RecoveredStore {
         Ok(())
     }
 
-    /// Writes it into an empty store. `age` is that of the restore point.
+    /// Writes the recovered state into an empty store. `age` is the age of the restore point.
     pub async fn write(mut self, store: &dyn Store, age: Span) -> Result<()> {
         let state = self.state.clone();
         self.replace(store_key::SERVERS, &state.servers)?;

@@ -1,4 +1,4 @@
-//! Makes a restore point.
+//! Runs a backup, which creates a restore point.
 
 use super::{BackupContext, Completion, definitions, session::Session};
 use crate::{Control, clock, keyring, store_codec::store_error};
@@ -17,10 +17,11 @@ use plan::backup::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Servers that write to the repository at the same time.
+/// The maximum number of servers that write to the repository at the same time.
 const MAX_PARALLEL_SERVERS: usize = 4;
 
-/// A server or image that cannot be saved fails the run, but everything else is still saved. `has_written` then says so.
+/// Creates a restore point. A server or image that cannot be saved fails the run, but everything else is still saved.
+/// `has_written` is set once a restore point, complete or not, is in the repository.
 pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     let (subject, time) = (&job.spec.subject, clock::now());
     let state = if *subject == Subject::Cluster { Some(export_store(&job.control).await?) } else { None };
@@ -35,7 +36,7 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
     let mut session = capture(job, &lead, &own).await?;
     let (images, mut missing) = export_images(&mut session, images).await;
-    // A missing image counts as a missing part.
+    // Count each image that could not be exported as a missing part of the restore point.
     let closing = Point::closing_tag(servers.len() + missing.len());
     missing.extend(save_other_servers(job, parts.into_iter().collect(), &tags).await);
     tags.push(closing);
@@ -52,7 +53,8 @@ pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completi
     Ok(Completion { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
 }
 
-/// The cluster, unless the subject is being moved. Its data would be on two servers, and whole on neither.
+/// Returns the cluster state, or an error if the subject is being moved. Its data would then be on two servers and complete on
+/// neither.
 fn state_unless_moving(job: &BackupContext) -> Result<ClusterState> {
     let state = job.cluster_state();
     match &job.spec.subject {

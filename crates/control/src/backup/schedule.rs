@@ -1,4 +1,4 @@
-//! Starts the work that is due or asked for, and records how it ended.
+//! Starts the backup operations that are due or requested, and records their outcomes.
 
 use super::{BackupContext, Completion, expire, instance, operations::Entry, restore::Restore, save, verify};
 use crate::{
@@ -15,14 +15,14 @@ use api::{
 use base::reconcile;
 use std::time::Duration;
 
-/// The longest pause. Changes of the store end it earlier.
+/// The longest time between two passes of the scheduler. A change in the store triggers a pass earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// The pause after an outcome could not be stored. The work is still due, and would be repeated at once.
+/// The delay after an outcome could not be stored. The operation is still due, and would otherwise be repeated at once.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(30);
 
-/// A piece of work.
+/// A backup operation.
 pub enum Action {
-    /// Saves, proves if that is due, and removes expired restore points.
+    /// Creates a restore point, runs a proof if one is due, and removes expired restore points.
     Run,
     Prove,
     Restore(Box<Restore>),
@@ -33,7 +33,7 @@ pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("backups", async move {
         wait_for_reports(&own).await;
-        // The last manager may have left the containers of proofs.
+        // The previous manager may have left proof containers behind.
         let _ = instance::remove_proofs(&own, |backup| own.backups.activity(backup).is_none()).await;
         reconcile::run(&own.wake_planner, PERIOD, || start_due_backups(&own)).await
     });
@@ -60,7 +60,7 @@ async fn start_due_backups(control: &Control) -> reconcile::Outcome {
 }
 
 impl BackupContext {
-    /// Begins work in the background, unless the backup is busy.
+    /// Starts an operation in the background, unless the backup is busy.
     pub fn start(&self, work: Action) -> Result<()> {
         let (entry, job) = (self.control.backups.start(&self.name, &self.spec.to)?, self.clone());
         self.control.scope.critical_job("backup", async move {
@@ -92,7 +92,7 @@ impl BackupContext {
         if plan::backup::is_proof_due(&self.spec, &self.status()) {
             self.prove(entry).await?;
         }
-        // While proofs fail, the old restore points may be the only good ones.
+        // Do not expire restore points while proofs fail, because the old points may be the only good ones.
         if !has_written || self.status().proof.is_some_and(|proof| proof.error.is_some()) {
             return Ok(());
         }
@@ -106,7 +106,8 @@ impl BackupContext {
         self.update_status(|status| status.proof = Some(outcome.clone())).await
     }
 
-    /// Does one step in the repository's turn, and sends an event about it. An empty summary says that nothing had to be done.
+    /// Runs one step while holding the repository's lock, and records an event about it. An empty summary means that there was
+    /// nothing to do.
     async fn run_step(&self, entry: &Entry, what: &str, work: impl Future<Output = Result<Completion>>) -> Outcome {
         let (at, limit) = (clock::now(), self.spec.timeout);
         let limited = async {
@@ -126,7 +127,7 @@ impl BackupContext {
         let summary = Some(summary).filter(|summary| !summary.is_empty());
         let failure =
             error.as_ref().map(|error| [vec![format!("{what} failed: {error}")], error.details.clone()].concat().join("; "));
-        // A proof repeats the warnings of its run.
+        // A proof would only repeat the warnings of the run that it checks.
         let warned = warnings.iter().filter(|_| what != "proof").map(|warning| format!("warning: {warning}"));
         for message in failure.or(summary.clone()).into_iter().chain(warned) {
             self.control.events.record(ObjectKind::Other(Kind::Backup), self.name.as_str(), message);
@@ -141,7 +142,7 @@ impl BackupContext {
         let _ = self.control.cache.subscribe().wait_for(|cached| !is_same(cached)).await;
     }
 
-    /// Changes the stored status.
+    /// Applies `edit` to the backup's stored status.
     pub(super) async fn update_status(&self, edit: impl Fn(&mut Status)) -> Result<()> {
         let changed = change(&self.control, false, |cached| {
             let mut status = self.status_in(cached);

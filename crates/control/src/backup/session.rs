@@ -1,4 +1,4 @@
-//! The manager's end of a session with one agent. Dropping it interrupts the work there.
+//! The manager's end of a backup session with one agent. Dropping the session interrupts the work on that agent.
 
 use super::BackupContext;
 use crate::{admit, agents::with_server_name, proxy};
@@ -12,7 +12,7 @@ use api::{
 use serde::de::DeserializeOwned;
 use wire::framing::json_channel::{self, Incoming, Outgoing};
 
-/// Longest wait for a repository to open. A hung mount is noticed here, before any container is touched.
+/// The longest wait for a repository to open. A hung mount is noticed here, before any container is touched.
 const OPEN_TIMEOUT: Span = Span::seconds(120);
 
 pub struct Session<'a> {
@@ -35,7 +35,7 @@ impl<'a> Session<'a> {
         Ok(Self { job, server: server.clone(), replies, orders })
     }
 
-    /// Errors name the server.
+    /// Sends an order to the agent and waits for its result. Errors name the server.
     pub async fn order<T: DeserializeOwned>(&mut self, order: Order) -> Result<T> {
         let answer = self.exchange(&order).await;
         answer.map_err(|error| Error { message: format!("on {}: {}", self.server, error.message), ..error })
@@ -59,7 +59,7 @@ impl<'a> Session<'a> {
         self.order(Order::Task(task)).await
     }
 
-    /// A task that moves no data.
+    /// Runs a task that moves no data, with a timeout of [`OPEN_TIMEOUT`].
     pub async fn quick_task<T: DeserializeOwned>(&mut self, task: Task) -> Result<T> {
         let answer = tokio::time::timeout(OPEN_TIMEOUT.duration(), self.task(task)).await;
         answer.map_err(|_| {
@@ -71,7 +71,7 @@ impl<'a> Session<'a> {
         self.quick_task(Task::List).await
     }
 
-    /// Waits until the agent has removed the scratch directory, because the next step needs its room.
+    /// Ends the session and waits until the agent has removed the scratch directory, because the next step needs that disk space.
     pub async fn close(mut self) {
         self.orders.close().await;
         let _ = self.replies.receive::<Reply>().await;

@@ -23,13 +23,13 @@ use std::{
     time::Duration,
 };
 
-/// Time between two tries of a check.
+/// The delay between two attempts of a check.
 const CHECK_RETRY_DELAY: Duration = Duration::from_millis(300);
 
 pub async fn run(job: &BackupContext) -> Result<Completion> {
     let point = newest_verified_point(job).await?;
     let (mut checked, mut warnings) = (Vec::new(), Vec::new());
-    // The lead's part comes first, because it has the images.
+    // The lead server's part comes first, because it has the images.
     let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
     parts.sort_by_key(|(server, _)| *server != point.lead);
     for (server, snapshot) in parts {
@@ -45,13 +45,14 @@ pub async fn run(job: &BackupContext) -> Result<Completion> {
     Ok(Completion { summary: format!("proved {}: restored and verified {}, {checks}", point.id, point.size), warnings })
 }
 
-/// The newest complete restore point of an undamaged repository.
+/// Checks the repository's integrity and returns the newest complete restore point.
 async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
     let (mut session, series) = (Session::open(job, &job.reader_server()).await?, job.series());
     let points = Point::from_snapshots(&session.list().await?);
     session.set_activity("checking the repository");
     session.task::<()>(Task::Check).await?;
-    // A point that a wrong clock dated in the future must not be proven in place of the last one that was saved.
+    // Skip restore points that a wrong clock dated in the future, unless one is the last that was saved. They would otherwise be
+    // proven in its place.
     let (saved, now) = (job.status().saved, clock::now());
     let is_candidate =
         |point: &Point| point.series == series && point.complete && (point.time <= now || Some(point.time) == saved);
@@ -62,7 +63,7 @@ async fn newest_verified_point(job: &BackupContext) -> Result<Point> {
     }
 }
 
-/// Returns the names of the instances that were checked.
+/// Restores and verifies one server's part of a restore point. Returns the names of the instances that were checked.
 async fn prove_part(session: &mut Session<'_>, contents: Contents, has_cluster: bool) -> Result<Vec<String>> {
     let job = session.job;
     let directory: String = session.task(Task::Fetch(None)).await?;
@@ -91,7 +92,7 @@ async fn prove_part(session: &mut Session<'_>, contents: Contents, has_cluster: 
 async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut template: PodTemplate) -> Result<()> {
     let (job, ClusterState { rendered, records, .. }) = (session.job, session.job.cluster_state());
     session.set_activity(&format!("checking a copy of {}", original.name));
-    // A database may have lost a user since, and with it a file. A config or secret may have been deleted.
+    // Skip files whose source no longer exists: a database user, config or secret may have been deleted since the backup.
     for member in &mut template.containers {
         member.files.retain(|file| !matches!(&file.from, Source::Rendered(key) if !rendered.contains_key(key)));
         member.files.retain(|file| file.from.resource().is_none_or(|(kind, name)| records.get(kind, name).is_some()));
@@ -109,7 +110,7 @@ async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut tem
     Ok(())
 }
 
-/// Tries a check until it passes, because the program may need time to start.
+/// Retries a check until it passes or the hook timeout expires, because the program may need time to start.
 async fn retry_check(job: &BackupContext, at: &Placement, check: &Check) -> Result<()> {
     let mut last = Error::failed(format!("it did not end within {}", job.spec.hook_timeout));
     let tries = async {

@@ -1,4 +1,4 @@
-//! Commands that are decided together: each on what those before it have left, all of them written at once.
+//! A round of discovery commands. Each command sees the effects of the earlier ones, and all are written together.
 
 use super::Feed;
 use crate::{
@@ -10,10 +10,10 @@ use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
 use store::{Commit, MAX_WRITES, Write};
 
-/// Most bytes in a commit's values: half of what the store takes, since keys count too.
+/// The maximum total size of the values in one commit. This is half of the store's limit, because keys count too.
 const BYTES_MAX: usize = store::MAX_COMMIT_BYTES / 2;
 
-/// What was decided so far.
+/// The state and changes accumulated in one round.
 pub struct Round {
     state: State,
     now: u64,
@@ -22,7 +22,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// Begins on a state.
+    /// Starts a round from `state`. `now` is the time in milliseconds.
     pub fn new(state: &State, now: u64) -> Self {
         Self { state: state.clone(), now, batches: Vec::new(), touched: BTreeSet::new() }
     }
@@ -37,17 +37,17 @@ impl Round {
         self.batches.push(Batch { index, changes, ..Batch::default() });
     }
 
-    /// What happens by itself.
+    /// Applies the changes whose deadlines have passed, such as session expiry.
     pub fn apply_deadlines(&mut self) {
         self.apply(self.state.expire_deadlines(self.now));
     }
 
-    /// Makes the cluster's own entries be these.
+    /// Replaces the entries that are derived from the cluster's containers.
     pub fn derive(&mut self, entries: Vec<Entry>) {
         self.apply(self.state.derive(entries, self.now));
     }
 
-    /// Decides a command.
+    /// Applies one command and returns its outcome.
     pub fn decide(&mut self, command: &Command) -> Outcome {
         match self.state.decide(command, self.now) {
             Ok(decision) => {
@@ -58,7 +58,7 @@ impl Round {
         }
     }
 
-    /// Writes what has changed, in one commit unless that is larger than the store takes.
+    /// Writes the round's changes to the store, in one commit unless they exceed the store's limits.
     pub async fn write(&self, control: &Control, before: &State) -> Result<()> {
         for writes in split_into_commits(self.writes(before)?) {
             let commit = Commit { guards: vec![control.leader.guard()], writes };
@@ -67,7 +67,8 @@ impl Round {
         Ok(())
     }
 
-    /// What follows from the cluster's containers is not stored, and what it has taken the place of goes.
+    /// Returns the store writes for this round. Derived entries are not stored, and a stored entry that a derived one replaces is
+    /// deleted.
     fn writes(&self, before: &State) -> Result<Vec<Write>> {
         let stored = self.touched.iter().filter_map(|name| {
             let key = format!("{}{name}", store_key::DISCOVERY);
@@ -80,7 +81,7 @@ impl Round {
         stored.collect()
     }
 
-    /// Tells everybody. The state from now on.
+    /// Publishes the round's changes to the feed, and returns the new state.
     pub fn publish(self, feed: &Feed) -> State {
         if !self.batches.is_empty() {
             feed.publish(self.state.clone(), self.batches);
@@ -89,7 +90,7 @@ impl Round {
     }
 }
 
-/// As few commits as the store's limits allow; none when there is nothing to write.
+/// Splits writes into as few commits as the store's limits allow. Returns none if there is nothing to write.
 fn split_into_commits(writes: Vec<Write>) -> Vec<Vec<Write>> {
     let mut packs: Vec<Vec<Write>> = Vec::new();
     let mut bytes = 0;

@@ -1,4 +1,5 @@
-//! What endpoints follow: the whole state once, then every change in order; or only what is new, to who was there a moment ago.
+//! The change feed that discovery endpoints follow: the whole state once, then every change in order. An endpoint that reconnects
+//! soon enough receives only the changes that it missed.
 
 use base::sync::IgnorePoison as _;
 use discovery::{Batch, State};
@@ -9,12 +10,12 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Batches that are remembered for who is behind.
+/// The number of recent batches retained for followers that are behind.
 const MAX_RETAINED_BATCHES: usize = 16_384;
-/// Entries in one part of the whole state.
+/// The number of entries per batch when the whole state is sent.
 const ENTRIES_PER_PART: usize = 1000;
 
-/// The state as it was told last, and how it came to be so.
+/// The latest published discovery state and its recent changes.
 #[derive(Default)]
 pub struct Feed {
     history: Mutex<History>,
@@ -24,9 +25,9 @@ pub struct Feed {
 #[derive(Default)]
 struct History {
     state: State,
-    /// Without gaps. What was before them is forgotten.
+    /// The most recent batches, without gaps.
     batches: VecDeque<Arc<Batch>>,
-    /// Who has seen this index and lacks none of `batches` is up to date with them.
+    /// The index just before the first of `batches`. A follower at this index or later can catch up from them.
     since: u64,
 }
 
@@ -35,7 +36,7 @@ impl Feed {
         self.history.lock().ignore_poison()
     }
 
-    /// The state as this manager found it.
+    /// Resets the feed to the state that this manager loaded at start.
     pub(super) fn reset(&self, state: State) {
         let index = state.index();
         *self.lock() = History { since: index, state, batches: VecDeque::new() };
@@ -54,17 +55,18 @@ impl Feed {
         self.latest_index.send_replace(index);
     }
 
-    /// To be told when the state changes.
+    /// Returns a receiver that is notified of the new index whenever the state changes.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.latest_index.subscribe()
     }
 
-    /// The state as it is.
+    /// Returns the current discovery state.
     pub fn current(&self) -> State {
         self.lock().state.clone()
     }
 
-    /// What somebody lacks who has seen this index of this manager's; anybody else gets the whole state.
+    /// Returns the batches after index `seen`. Returns the whole state instead if `seen` is too old or comes from another
+    /// manager.
     fn batches_after(&self, seen: u64) -> Vec<Arc<Batch>> {
         let inner = self.lock();
         if seen < inner.since || seen > inner.state.index() {
@@ -76,8 +78,8 @@ impl Feed {
         inner.batches.range(from..).cloned().collect()
     }
 
-    /// Everything that is new to somebody who has seen this index; for ever. The first batch comes at once, also if it is empty: the manager
-    /// is there.
+    /// Streams all changes after index `seen`, without end. The first batch is empty and is sent at once, to show that the
+    /// manager is reachable.
     pub fn follow(self: Arc<Self>, seen: u64) -> impl Stream<Item = Arc<Batch>> + Send {
         let moved = self.latest_index.subscribe();
         let here = Arc::new(Batch { index: seen, ..Batch::default() });
@@ -95,7 +97,7 @@ impl Feed {
     }
 }
 
-/// A state in parts, of which the first says that it begins and all but the last that there is more.
+/// Splits a state into batches. The first has `begin` set, and all but the last have `more` set.
 fn full_state_batches(state: &State) -> Vec<Arc<Batch>> {
     let changes: Vec<_> = state.keys().filter_map(|key| state.entry(&key)).collect();
     let mut parts: Vec<_> =

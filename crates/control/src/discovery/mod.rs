@@ -1,7 +1,8 @@
-//! The one true state of service discovery: one loop decides what is asked, one command after the other, and answers when it is on the disk.
+//! The authoritative state of service discovery. One loop applies commands in order, and replies once their changes are on disk.
 //!
-//! Commands that wait are decided together and written in one commit, so that they share a flush of the disk. What follows from the cluster's
-//! containers is told by [`Discovery::derive`], and stored nowhere. Endpoints follow [`feed`], which has every change once and in order.
+//! Waiting commands are applied together and written in one commit, so that they share a disk flush. Entries derived from the
+//! cluster's containers arrive through [`Discovery::derive`] and are never stored. Endpoints follow [`feed`], which delivers
+//! every change once and in order.
 
 mod command_batch;
 mod feed;
@@ -19,16 +20,18 @@ use tokio::{
     time::timeout,
 };
 
-/// Requests that may wait to be decided. One more has to wait for its place.
+/// The capacity of the request queue. Further senders wait until there is space.
 const WAITING_MAX: usize = 1024;
-/// Commands that are decided together: enough to share a flush among, few enough that the first does not wait long.
+/// The number of commands that are applied together: enough to share a disk flush, and few enough that the first does not wait
+/// long.
 const MAX_BATCH_COMMANDS: usize = 512;
-/// How late what happens by itself may be.
+/// The interval at which deadlines, such as session expiry, are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// Indexes of one leader. The next one's begin behind them; all of them fit into the whole numbers that JSON's readers know, 2^53.
+/// The size of each leader's range of indexes. The next leader's range follows it. All indexes stay below 2^53, the largest
+/// integer that JSON parsers represent exactly.
 const INDEXES_PER_EPOCH: u64 = 1 << 32;
 
-/// Who asks the loop, and who hears of it. Cheap to clone.
+/// A handle for sending requests to the discovery loop and following its changes. Cheap to clone.
 #[derive(Clone)]
 pub struct Discovery {
     requests: mpsc::Sender<PendingRequest>,
@@ -36,7 +39,7 @@ pub struct Discovery {
     feed: Arc<Feed>,
 }
 
-/// What somebody waits for.
+/// A queued request with the channel for its reply.
 struct PendingRequest {
     request: Request,
     reply: oneshot::Sender<Result<Vec<Outcome>>>,
@@ -55,17 +58,17 @@ impl Default for Discovery {
 }
 
 impl Discovery {
-    /// Decides commands in this order. What they changed is on the disk when this returns.
+    /// Applies the commands in order. Their changes are on disk when this returns.
     pub async fn submit(&self, commands: Vec<Command>) -> Result<Vec<Outcome>> {
         self.send_request(Request::Commands(commands)).await
     }
 
-    /// Makes the entries that follow from the cluster's containers be these and no others. Endpoints are told only what differs.
+    /// Replaces all entries that are derived from the cluster's containers. Endpoints receive only the differences.
     pub async fn derive(&self, entries: Vec<Entry>) -> Result<()> {
         self.send_request(Request::Derived(entries)).await.map(drop)
     }
 
-    /// What endpoints follow.
+    /// Returns the change feed that endpoints follow.
     pub fn feed(&self) -> Arc<Feed> {
         Arc::clone(&self.feed)
     }
@@ -78,7 +81,7 @@ impl Discovery {
     }
 }
 
-/// Reads what is stored, and begins to decide.
+/// Loads the stored discovery state and starts the discovery loop.
 pub(crate) async fn start(control: &Control) -> Result<(), ControlError> {
     let mut state = load(control).await?;
     let renewed = state.extend_deadlines(clock::now().0);
@@ -114,13 +117,14 @@ async fn run_loop(control: Control, mut state: State) -> Result<(), String> {
             state = round.publish(&control.discovery.feed);
         }
         for (ask, outcome) in asks.into_iter().zip(outcomes) {
-            // Whoever asked may have gone.
+            // The caller may have disconnected.
             let _ = ask.reply.send(written.clone().map(|()| outcome));
         }
     }
 }
 
-/// Waits for somebody to ask, or for what happens by itself, and takes all who ask now.
+/// Waits for a request and returns it with the others that are queued, up to the batch limit. If deadlines are pending, waits for
+/// at most one [`TICK`].
 async fn receive_batch(waiting: &mut mpsc::Receiver<PendingRequest>, is_due_soon: bool) -> Vec<PendingRequest> {
     let first = match is_due_soon {
         true => timeout(TICK, waiting.recv()).await.ok().flatten(),
@@ -155,7 +159,7 @@ mod tests {
     use discovery::{Answer, KeyCommand, Node, Registration, Service, Verb};
     use futures_util::StreamExt as _;
 
-    /// What the next manager is, with the store of the one before.
+    /// Starts a new manager on the store of the previous one.
     async fn successor(control: &Control) -> Control {
         let leader = leader::claim(&*control.store, &control.server).await.unwrap();
         let next = Control { leader, discovery: Discovery::default(), ..control.clone() };
@@ -182,7 +186,7 @@ mod tests {
         assert_eq!(state.pairs.len(), 101);
         assert_eq!(state.pairs.get("shared").unwrap().stamp.modified, last);
         assert!(state.index() > last && state.index() < 1 << 53);
-        // The leader before can write nothing any more.
+        // The previous leader can no longer write.
         assert!(first.discovery.submit(vec![set("late", "1")]).await.is_err());
         assert!(first.discovery.feed().current().pairs.get("late").is_none());
     }
@@ -217,7 +221,7 @@ mod tests {
         assert_eq!(answered.answer, Answer::Written(true));
         let batch = batches.next().await.unwrap();
         assert_eq!((batch.index, batch.begin, batch.changes.len()), (answered.index, false, 1));
-        // Who was there a moment ago is told only what is new.
+        // An endpoint that reconnects receives only the new changes.
         let mut again = Box::pin(control.discovery.feed().follow(replica.index()));
         assert_eq!(again.next().await.unwrap().changes.len(), 0);
         assert_eq!(*again.next().await.unwrap(), *batch);

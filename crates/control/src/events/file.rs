@@ -1,5 +1,5 @@
-//! Events on disk: an object of JSON a line, in a file and its predecessor. Safe against the death of the manager; what a power cut takes
-//! is lost.
+//! The event log on disk: one JSON object per line, in a current file and one rotated file. The log survives a crash of the
+//! manager, but a power cut may lose recent events.
 
 use api::cluster::event::Event;
 use std::{
@@ -10,10 +10,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A file of this size becomes the predecessor: both together hold more than is kept in memory.
+/// The size in bytes at which the file is rotated. Both files together hold more events than are retained in memory.
 const ROTATE_AT_BYTES: u64 = 2 << 20;
 
-/// The latest events of both files, at most so many. Lines that are no events are left out: a process may have died while it wrote.
+/// Reads the last `limit` events from both files. Skips invalid lines, because a process may have died while writing one.
 pub fn read(path: &Path, limit: usize) -> VecDeque<Event> {
     let mut events = VecDeque::new();
     let files = [rotated_path(path), path.to_owned()].into_iter().filter_map(|file| File::open(file).ok());
@@ -31,7 +31,7 @@ fn rotated_path(path: &Path) -> PathBuf {
     path.with_extension("1")
 }
 
-/// Adds to the file.
+/// Appends events to the file and rotates it.
 pub struct Writer {
     path: PathBuf,
     file: Option<File>,
@@ -39,14 +39,14 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Opens nothing yet.
+    /// Creates a writer. The file is opened on the first append.
     pub const fn new(path: PathBuf) -> Self {
         Self { path, file: None, limit: ROTATE_AT_BYTES }
     }
 
-    /// Adds these events, all or none.
+    /// Appends these events, either all or none.
     pub fn append(&mut self, events: &[Event]) -> io::Result<()> {
-        // A line that a former process did not finish ends here.
+        // Terminate any line that a previous process left unfinished.
         let mut text = if self.file.is_none() { b"\n".to_vec() } else { Vec::new() };
         for event in events {
             serde_json::to_writer(&mut text, event)?;

@@ -1,5 +1,5 @@
-//! What happened, for people: in a file beside the store, so that events outlive this process, and the latest in memory. Never an input
-//! to a decision.
+//! The event log for users. Events are written to a file beside the store, so that they outlive this process, and the latest are
+//! also held in memory. Events are never an input to a decision.
 
 mod file;
 
@@ -16,25 +16,25 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Events kept. Older ones are gone.
+/// The maximum number of events retained. Older ones are dropped.
 const MAX_EVENTS: usize = 10_000;
-/// Events kept in memory once the file has them: what those ask for who follow. Older ones are read from the file.
+/// How many events stay in memory after they are written, for clients that follow the log. Older ones are read from the file.
 const CACHED_EVENTS: usize = 500;
-/// A disk that did not take events is tried again after this time.
+/// The delay before a failed write to the event file is retried.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What happened, oldest first.
+/// The cluster's event log, ordered from oldest to newest.
 pub struct Events {
     path: PathBuf,
     latest: Mutex<Latest>,
     last: watch::Sender<u64>,
 }
 
-/// Events in memory.
+/// The recent events that are held in memory.
 #[derive(Default)]
 struct Latest {
     events: VecDeque<Event>,
-    /// Number of the last event in the file.
+    /// The sequence number of the last event in the file.
     written: u64,
 }
 
@@ -48,7 +48,8 @@ impl Latest {
         self.events.range(first..).cloned().collect()
     }
 
-    /// Lets go of what the file has, and of the oldest if it takes none.
+    /// Drops written events beyond [`CACHED_EVENTS`]. If writes keep failing, also drops the oldest unwritten events beyond
+    /// [`MAX_EVENTS`].
     fn trim(&mut self) {
         let written = self.events.partition_point(|event| event.sequence <= self.written);
         let excess =
@@ -58,7 +59,7 @@ impl Latest {
 }
 
 impl Events {
-    /// Goes on behind what is in the file. One that cannot be read counts as empty.
+    /// Opens the event log and continues its sequence numbers. An unreadable file counts as empty.
     pub fn open(path: &Path) -> Self {
         let events = file::read(path, CACHED_EVENTS);
         let latest = Latest { written: events.back().map_or(0, |event| event.sequence), events };
@@ -69,7 +70,7 @@ impl Events {
         self.latest.lock().ignore_poison()
     }
 
-    /// Writes what happens to the file, for ever.
+    /// Appends new events to the file until shutdown.
     pub async fn run_writer(self: Arc<Self>) -> Result<(), String> {
         let mut written = self.latest().written;
         let mut file = file::Writer::new(self.path.clone());
@@ -90,7 +91,7 @@ impl Events {
                     latest.written = last;
                     latest.trim();
                 }
-                // What is still in memory then is written later.
+                // The events that are still in memory are written on a later attempt.
                 Err(error) => {
                     tracing::warn!(%error, "events cannot be written down");
                     tokio::time::sleep(WRITE_RETRY_DELAY).await;
@@ -99,7 +100,7 @@ impl Events {
         }
     }
 
-    /// Something happened.
+    /// Records an event about the named object.
     pub fn record(&self, noun: ObjectKind, name: impl Into<String>, message: impl Into<String>) {
         let (name, message) = (name.into(), message.into());
         tracing::info!(?noun, name, message, "event");
@@ -110,12 +111,12 @@ impl Events {
         self.last.send_replace(sequence);
     }
 
-    /// Number of the latest event.
+    /// Returns the sequence number of the latest event.
     pub fn last(&self) -> u64 {
         self.latest().last()
     }
 
-    /// Events after this number, oldest first.
+    /// Returns the events after this sequence number, oldest first.
     pub async fn after(&self, sequence: u64) -> Vec<Event> {
         let (first, latest) = {
             let latest = self.latest();
@@ -125,14 +126,14 @@ impl Events {
             return latest;
         }
         let path = self.path.clone();
-        // What is not in memory was in the file before it left.
+        // Events are written to the file before they leave memory, so the older ones are read from there.
         let mut events = Scope::blocking(move || file::read(&path, MAX_EVENTS)).await.unwrap_or_default();
         events.retain(|event| event.sequence > sequence && event.sequence < first);
         let excess = (events.len() + latest.len()).saturating_sub(MAX_EVENTS);
         events.into_iter().skip(excess).chain(latest).collect()
     }
 
-    /// Waits for an event after this number.
+    /// Waits for an event after this sequence number.
     pub async fn wait(&self, sequence: u64) {
         let _ = self.last.subscribe().wait_for(|last| *last > sequence).await;
     }
@@ -146,7 +147,7 @@ mod tests {
         events.iter().map(|event| event.sequence).collect()
     }
 
-    /// Waits until all are in the file.
+    /// Waits until all events are in the file.
     async fn wait_until_written(events: &Events) {
         let is_written = |latest: MutexGuard<'_, Latest>| latest.written == latest.last();
         while !is_written(events.latest()) {

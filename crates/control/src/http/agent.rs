@@ -1,4 +1,4 @@
-//! What agents ask: what they must be; and what they say: what they are.
+//! The routes for agents, which fetch their assignments and send their reports here.
 
 use super::{servers::CERTIFICATE_DAYS, write::Decision};
 use crate::{Control, access, agent_session, events::Events};
@@ -44,12 +44,12 @@ pub fn routes() -> Router<Control> {
         .route(path::AGENT_RENEW, post(renew))
 }
 
-/// The server that asks.
+/// Returns the spec of the calling server.
 fn calling_server(control: &Control, peer: &Principal) -> api::Result<Arc<ServerSpec>> {
     access::calling_server(&control.cache.current().state, peer).cloned()
 }
 
-/// Who has an image that the asking server needs: as it is now, for it asks when it needs it.
+/// Returns the servers that currently have an image. An agent calls this at the moment when it needs the image.
 async fn holders(
     State(control): State<Control>,
     Extension(who): Extension<Principal>,
@@ -59,13 +59,13 @@ async fn holders(
     Ok(Json(plan::holders_for(&control.cache.current().state, &digest, &spec)))
 }
 
-/// What the files of secrets are opened with. Agents keep it, so that a server which starts without its manager has all it needs.
+/// Returns the keys that decrypt secrets. Agents store them, so that a server can start its containers without the manager.
 async fn secrets_key(State(control): State<Control>, Extension(who): Extension<Principal>) -> Result<Json<String>, ApiError> {
     calling_server(&control, &who)?;
     Ok(Json(control.secrets.export(&control.cache.current().state.keyring.keys)))
 }
 
-/// Another certificate for the key that the server joined with, and for no other.
+/// Issues a new certificate for a server, but only for the key that it joined with.
 async fn renew(
     State(control): State<Control>,
     Extension(who): Extension<Principal>,
@@ -81,17 +81,18 @@ async fn renew(
     Ok(Json(certificate))
 }
 
-/// Where a server is.
+/// The addresses that an agent reports for its server.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Whereabouts")]
 pub struct AddressQuery {
-    /// Address at which others reach it now; as before when absent.
+    /// The address at which other servers now reach this server. Unchanged if absent.
     address: Option<IpAddr>,
-    /// Source address of this connection on the server itself. The server is behind NAT when the manager sees another.
+    /// The source address of this connection as seen on the server. If the manager sees a different one, the server is behind
+    /// NAT.
     source: Option<IpAddr>,
 }
 
-/// Where an agent says that its server is, and from where it says so.
+/// The addresses that an agent reports for its server, and the peer address that its request came from.
 struct AgentAddresses {
     advertised: Option<IpAddr>,
     source: Option<IpAddr>,
@@ -136,7 +137,8 @@ async fn hello(
             Ok(Json(ChangeSummary { revision, unchanged: false, summary: Vec::new() }))
         }
         Err(error @ store::StoreError::Refused { .. }) => Err(crate::store_codec::store_error(error).into()),
-        // What it can do is written down another time. Until then it is to be heard and told all the same.
+        // The server's facts will be stored on a later hello. Until then its reports are accepted and it receives assignments as
+        // usual.
         Err(error) => {
             tracing::warn!(server = %spec.name, %error, "what a server has is not written down");
             Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }))
@@ -144,8 +146,8 @@ async fn hello(
     }
 }
 
-/// The address that the server has now. One that is another's it has to speak from, which proves that the other has moved as well: after a
-/// power cut, say, when all were given addresses anew.
+/// Decides a server's current address. A server may take over another server's recorded address only if its request comes from
+/// that address. This proves that the other has moved too, for example after a power cut in which all servers got new addresses.
 fn current_address(control: &Control, spec: &ServerSpec, addresses: &AgentAddresses) -> IpAddr {
     let Some(now) = addresses.advertised.filter(|now| *now != spec.address) else { return spec.address };
     let state = control.cache.current().state;
@@ -194,7 +196,7 @@ async fn report(
     Ok(Json(()))
 }
 
-/// Events for what changed between two reports of a server.
+/// Records events for the instance changes between two reports of a server.
 fn record_report_events(events: &Events, state: &ClusterState, server: &Name, previous: Option<&Report>) {
     let Some(report) = state.reports.get(server) else { return };
     for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
@@ -209,7 +211,7 @@ fn record_report_events(events: &Events, state: &ClusterState, server: &Name, pr
     }
 }
 
-/// What is worth telling about an instance's new state.
+/// Returns the event message for an instance's new state, or `None` if the change is not worth an event.
 fn transition(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<String> {
     let (phase, health) = before.map_or((None, None), |before| (Some(before.phase), Some(before.health)));
     let because = now.message.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
@@ -225,7 +227,7 @@ fn transition(before: Option<&InstanceReport>, now: &InstanceReport) -> Option<S
             Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => None,
         };
     }
-    // Its reports count from the start of a run.
+    // The count of out-of-memory kills restarts with each run, so only reports of the same run are compared.
     let starved =
         before.filter(|before| before.started == now.started).map_or(0, |before| now.starved.saturating_sub(before.starved));
     if starved > 0 {

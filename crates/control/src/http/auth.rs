@@ -1,4 +1,4 @@
-//! The gate before every route: finds out who calls, and refuses what the caller may not do.
+//! The middleware in front of every route: authenticates the caller and rejects requests that the caller may not make.
 
 use super::JsonResult;
 use crate::{
@@ -19,17 +19,17 @@ use wire::{
     server::{ApiError, Breaker, Certificate},
 };
 
-/// Most host names from tokens in the manager's certificate: TLS clients refuse a very large one.
+/// The maximum number of host names from tokens in the manager's certificate. TLS clients reject a very large certificate.
 const HOSTS_MAX: usize = 100;
 
 enum Refusal {
-    /// The caller is not known: 401.
+    /// The caller is not authenticated (401).
     Unknown(Error),
-    /// The caller is known and may not: 403.
+    /// The caller is authenticated but lacks the permission (403).
     Denied(Error),
 }
 
-/// The middleware.
+/// The middleware that authenticates and authorises every request.
 pub async fn authorise(State(control): State<Control>, mut request: Request, next: Next) -> Response {
     match admit(&control, &mut request) {
         Ok(()) => next.run(request).await,
@@ -40,7 +40,8 @@ pub async fn authorise(State(control): State<Control>, mut request: Request, nex
     }
 }
 
-/// A token decides alone, also on root's socket. It is taken out of the request, which may go on to an agent.
+/// Authorises a request. If it has a token, only the token counts, even on root's socket. The token is removed from the request,
+/// which may be forwarded to an agent.
 fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
     let cached = control.cache.current();
@@ -68,7 +69,7 @@ fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
     let actor = Actor::from(&bearer.record.grant);
     let (verb, job) = access::route(request.method().as_str(), request.uri().path());
     actor.may_call(verb, job)?;
-    // A token that revokes itself still gets the answer.
+    // A token that revokes itself must still receive the response.
     let revokes = verb == Verb::Tokens && request.method() == "DELETE";
     let extensions = request.extensions_mut();
     if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
@@ -95,7 +96,8 @@ pub async fn whoami(
     }))
 }
 
-/// The manager's certificate: for its name, its present address, loopback, and the addresses that tokens were made for.
+/// Returns the manager's certificate, which covers its name, its current address, loopback, and the addresses that tokens were
+/// created for.
 pub fn certificate(control: &Control, identity: Identity) -> Result<Certificate> {
     let (cached, name) = (control.cache.subscribe(), control.server.clone());
     Certificate::for_hosts(identity, control.authority.as_ref().clone(), move || {

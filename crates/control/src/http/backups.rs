@@ -1,4 +1,5 @@
-//! What backups have beyond their records. Work goes on in the background, and its outcome appears in the status.
+//! The backup routes other than those for their records. Operations run in the background, and their outcomes appear in the
+//! backup's status.
 
 use super::{
     JsonResult,
@@ -23,7 +24,7 @@ use axum::{
 };
 use wire::server::{ApiError, Body};
 
-/// Rows of the API's description.
+/// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
     get(STATUS, "backup_status", "What each backup is doing, and how it has gone").answers::<Vec<BackupView>>(),
     get("/v1/backups/{name}/points", "list_restore_points", "Read a backup's restore points").answers::<Vec<Point>>(),

@@ -1,4 +1,4 @@
-//! The manager hands out its own binary, so that a new server runs the same build whichever client installs it.
+//! Serves the manager's own binary, so that a new server runs the same build whichever client installs it.
 
 use super::{JsonResult, advertised_address};
 use crate::{Control, tokens};
@@ -23,7 +23,7 @@ use wire::{identity::Principal, server::ApiError};
 
 /// The running binary, even after an upgrade has replaced its file.
 const OWN_BINARY: &str = "/proc/self/exe";
-/// Bytes read at a time.
+/// The size of each read from the binary, in bytes.
 const CHUNK: usize = 256 * 1024;
 
 pub fn routes() -> Router<Control> {
@@ -63,7 +63,7 @@ async fn binary(
 ) -> Result<Response, ApiError> {
     if matches!(who, Principal::Anonymous) {
         let secret = headers.get(SECRET_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        // The write is not committed: the server still has to join with this token.
+        // Only check the join token. The write that consumes it is not committed, because the server still has to join with it.
         tokens::spend(&control.cache.current(), secret)?;
     }
     let file = tokio::fs::File::open(OWN_BINARY).await.map_err(unreadable)?;

@@ -1,4 +1,4 @@
-//! Lone containers, and instances of jobs in the same list.
+//! The routes for standalone containers. The list also includes the instances of jobs.
 
 use super::{
     JsonResult,
@@ -107,7 +107,7 @@ async fn create(
     let here = caller_server(&control.cache.current().state, &who);
     host_ports::refresh(&control, &request.spec.template.publish, request.spec.server.as_ref()).await;
     wait_until_name_free(&control, &request.spec.name).await;
-    // The servers' reports say where the container's volumes are.
+    // The locations of the container's volumes come from the servers' reports.
     if request.spec.template.volumes().next().is_some() {
         wait_for_reports(&control).await;
     }
@@ -124,7 +124,8 @@ async fn create(
     Ok(Json(changed))
 }
 
-/// The server at which somebody sits who asks for something. For a context that is the manager's, as with a remote Docker daemon.
+/// Returns the server on which the caller works. For a remote context this is the manager's server, as with a remote Docker
+/// daemon.
 pub fn caller_server(state: &ClusterState, peer: &Principal) -> Option<Name> {
     match peer {
         Principal::Server { name, .. } => Some(name.clone()),
@@ -135,7 +136,8 @@ pub fn caller_server(state: &ClusterState, peer: &Principal) -> Option<Name> {
     }
 }
 
-/// The container a target means, which must be a lone one to be changed by itself.
+/// Finds the standalone container that a target names. Rejects job instances and containers that belong to a resource, which
+/// cannot be changed directly.
 pub fn find_standalone(cached: &CachedState, target: &Target) -> api::Result<Arc<ContainerSpec>> {
     let state = &cached.state;
     admit::references::check_not_owned(state, target.name.as_str())?;
@@ -159,13 +161,13 @@ pub fn find_standalone(cached: &CachedState, target: &Target) -> api::Result<Arc
     Ok(Arc::clone(spec))
 }
 
-/// What is done to a container, for people.
+/// Describes an action on a container.
 struct Action<'a> {
-    /// `stop`.
+    /// The verb for the summary, such as `stop`.
     what: &'a str,
-    /// To whom.
+    /// The container, as the user named it.
     target: &'a str,
-    /// Only say so.
+    /// Whether to report the change without committing it.
     dry_run: bool,
 }
 
@@ -191,14 +193,14 @@ async fn update(
     Ok(Json(changed.await?))
 }
 
-/// Query of what stops a container.
+/// The query parameters for stopping or restarting a container.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Stopping")]
 pub struct StopQuery {
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
-    /// Time it may take until it is killed, in milliseconds; the container's own when absent.
+    /// The grace period before the container is killed, in milliseconds. Default: the container's own setting.
     #[serde(default)]
     grace: Option<Span>,
 }
@@ -223,7 +225,8 @@ async fn set_power(
     Query(query): Query<DryRun>,
     power: Power,
 ) -> JsonResult<ChangeSummary> {
-    // A container whose program ended by itself is wanted on already, or frozen; starting it again is a restart.
+    // If the container's program exited by itself, its spec still has the power on (or frozen), so starting it counts as a
+    // restart.
     let cached = control.cache.current();
     let parsed: Target = target.parse()?;
     let ended = find_view(&cached.state, &parsed)
@@ -239,7 +242,7 @@ async fn set_power(
     .await
 }
 
-/// Holding still and letting go on is for what is up: neither starts anything, as in docker.
+/// Freezes or unfreezes a running container. As in Docker, neither starts a stopped one.
 async fn set_frozen(
     State(control): State<Control>,
     Path(target): Path<String>,
@@ -270,7 +273,7 @@ async fn restart(
     .await
 }
 
-/// Changes what a container may use. Its server makes it so while it runs.
+/// Changes a container's resource limits. Its agent applies them without a restart.
 async fn limits(
     State(control): State<Control>,
     Path(target): Path<String>,
@@ -294,7 +297,7 @@ async fn limits(
     Ok(Json(changed.await?))
 }
 
-/// Give a container another name.
+/// A request to rename a container.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Renaming")]
 pub struct RenameContainerRequest {
@@ -333,9 +336,9 @@ async fn rename(
     Ok(Json(changed.await?))
 }
 
-/// How long a forced removal waits for the server's word that the signal was sent.
+/// How long a forced removal waits for the agent to confirm that the signal was sent.
 const KILL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
-/// Pause before the signal is sent again.
+/// The delay before the signal is sent again.
 const KILL_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(20);
 
 pub async fn remove(
@@ -363,8 +366,8 @@ pub async fn remove(
     Ok(Json(changed))
 }
 
-/// Who forces a removal does not wait for a program that is deaf to the request to stop. One that cannot be reached now gets that
-/// request from its agent, with its grace, as soon as that hears of the removal.
+/// Sends SIGKILL for a forced removal, so that the user does not wait for a program that ignores the stop signal. If the agent is
+/// unreachable now, it stops the container with the usual grace period once it learns of the removal.
 async fn kill(control: &Control, view: &ContainerView) {
     let (Some(id), Some(server)) = (view.id, view.server.as_ref()) else { return };
     let state = control.cache.current().state;
@@ -372,7 +375,7 @@ async fn kill(control: &Control, view: &ContainerView) {
     let signal = format!("{}/{id}/signal/{}", path::INSTANCES, super::streams::SIGKILL);
     let client = client.with_timeout(KILL_TIMEOUT);
     let killed = async {
-        // One that is just being started cannot hear it yet.
+        // A container that is still starting cannot receive the signal yet.
         while let Err(error) = client.send::<(), serde::de::IgnoredAny>(Method::POST, &signal, &()).await {
             if error.kind != api::Kind::Conflict {
                 return tracing::debug!(%server, %id, %error, "kill");

@@ -1,7 +1,7 @@
-//! Serves the image routes of release f301db0, which had a slash where today's routes have a colon.
+//! Serves the image routes of an earlier release, which had a slash where the current routes have a colon.
 //!
-//! The old paths are rewritten before routing. As routes of their own, they would hide images named `build` or `pull` from `GET` and
-//! `DELETE`.
+//! The old paths are rewritten before routing. As routes of their own, they would hide images named `build` or `pull` from `GET`
+//! and `DELETE`.
 
 use api::path;
 use axum::{
@@ -15,7 +15,8 @@ use axum::{
 /// The verbs of `POST /v1/images/{verb}`.
 const IMAGE_VERBS: [&str; 6] = ["bootstrap", "build", "import", "prune", "pull", "push"];
 
-/// The header that marks the answer of a deprecated route (RFC 9745), with the time of release befae8b.
+/// The header that marks the response of a deprecated route (RFC 9745). Its value is the time of the release that deprecated the
+/// routes.
 pub const HEADER: (HeaderName, HeaderValue) = (HeaderName::from_static("deprecation"), HeaderValue::from_static("@1798298745"));
 
 /// Adds the old image routes to the API.
@@ -23,7 +24,7 @@ pub fn with_old_paths(api: Router) -> Router {
     Router::new().fallback_service(api).layer(middleware::from_fn(rewrite))
 }
 
-/// The current URI for a request to an old image route.
+/// Returns the current URI for a request to an old image route, or `None` for any other request.
 fn successor(method: &Method, uri: &Uri) -> Option<Uri> {
     let verb = uri.path().strip_prefix(path::IMAGES)?.strip_prefix('/')?;
     if method != Method::POST || !IMAGE_VERBS.contains(&verb) {

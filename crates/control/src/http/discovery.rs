@@ -1,4 +1,4 @@
-//! Service discovery: what is asked of it, and what endpoints follow.
+//! The routes of service discovery: submitting commands and following changes.
 
 use super::JsonResult;
 use crate::Control;
@@ -18,11 +18,11 @@ pub fn routes() -> Router<Control> {
     Router::new().route(path::DISCOVERY, post(submit).get(follow))
 }
 
-/// Query of who follows.
+/// The query parameters for following discovery changes.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Seen")]
 pub struct FollowDiscoveryQuery {
-    /// The last index that the asking endpoint has seen; 0: none.
+    /// The last index that the calling endpoint has received, or 0 if none.
     #[serde(default)]
     after: u64,
 }

@@ -1,4 +1,4 @@
-//! Events and explanations.
+//! The routes for the event log and for `roost why`.
 
 use super::JsonResult;
 use crate::{Control, clock};
@@ -17,14 +17,14 @@ pub fn routes() -> Router<Control> {
     Router::new().route(path::EVENTS, get(events)).route(&format!("{}/{{target}}", path::WHY), get(why))
 }
 
-/// Query of the events.
+/// The query parameters for reading events.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Following")]
 pub struct EventsQuery {
-    /// Send NDJSON, an event a line as they come, instead of one answer.
+    /// Stream events as they occur, as NDJSON with one event per line, instead of sending a single response.
     #[serde(default)]
     follow: bool,
-    /// Only events after this number.
+    /// Return only events after this sequence number.
     #[serde(default)]
     after: u64,
 }

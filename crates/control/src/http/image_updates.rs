@@ -1,4 +1,4 @@
-//! Image updates: what is outdated, and which jobs follow their tag.
+//! The routes for image updates: listing outdated images, and setting which jobs follow their tag.
 
 use super::{
     JsonResult, images,
@@ -28,7 +28,7 @@ use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::server::Body;
 
-/// Tags that are checked at a time.
+/// The number of tags that are checked concurrently.
 const MAX_PARALLEL_CHECKS: usize = 8;
 
 pub fn routes() -> Router<Control> {
@@ -85,21 +85,21 @@ fn admit_follow(state: &ClusterState, job: &JobSpec, request: &FollowRequest) ->
     Ok(Follow { every: request.every.unwrap_or(before.every), monitor: request.monitor.or(before.monitor), ..before })
 }
 
-/// The request that pulls an image's tag again, if the image was pulled.
+/// Returns the request that pulls an image's tag again, or `None` if the image was not pulled from a registry.
 fn repull_request(control: &Control, image: &ImageRecord) -> Option<PullRequest> {
     let pulled = image.upstream()?;
     let server = pull_server(&control.cache.current().state, &control.server, image);
     Some(PullRequest { server, insecure: pulled.insecure, ..PullRequest::new(&pulled.reference) })
 }
 
-/// The server that asks the registry, so that the image keeps its architecture: the manager's if it runs the image, else one that
-/// answers.
+/// Chooses the server that contacts the registry. It must be able to run the image, so that the image keeps its architecture.
+/// Prefers the manager's server, then a live one.
 fn pull_server(state: &ClusterState, manager: &Name, image: &ImageRecord) -> Option<Name> {
     let able = state.servers.values().filter(|server| plan::runs_image(server, image)).map(|server| &server.name);
     able.min_by_key(|name| (*name != manager, state.liveness(name) != Liveness::Alive)).cloned()
 }
 
-/// The digest that a pull would bring, if the image was pulled and its tag has changed since.
+/// Returns the digest that a pull would fetch, if the image was pulled and its tag has changed since.
 async fn check(control: &Control, image: &ImageRecord, login: Option<Login>) -> Result<Option<String>> {
     let (cached, Some(pull)) = (control.cache.current(), repull_request(control, image)) else { return Ok(None) };
     let server = pull.server.clone().unwrap_or_else(|| control.server.clone());
@@ -137,7 +137,7 @@ async fn outdated(State(control): State<Control>, Body(request): Body<OutdatedRe
     Json(rows)
 }
 
-/// Every image of every job and container, with what its tag leads to in the cluster.
+/// Lists the images of all jobs and containers, each with the digest that its tag resolves to in the cluster.
 fn image_uses(state: &ClusterState) -> Vec<ImageUse> {
     let rows = |name: &Name, template: &PodTemplate, job: Option<&JobSpec>| -> Vec<ImageUse> {
         let images = template

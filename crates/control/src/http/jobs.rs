@@ -1,4 +1,4 @@
-//! Jobs.
+//! The routes that create, show, scale, upgrade and delete jobs.
 
 use super::{
     JsonResult, commits, images,
@@ -68,7 +68,7 @@ async fn show(
     }
 }
 
-/// A job as this caller may see it.
+/// Returns the view of a job, with the values hidden that this caller may not read.
 fn redacted_view(actor: &Actor, state: &api::ClusterState, name: &Name) -> Option<JobView> {
     let mut job = view::job(state, name)?;
     actor.redact(&mut job.spec.template);
@@ -77,13 +77,13 @@ fn redacted_view(actor: &Actor, state: &api::ClusterState, name: &Name) -> Optio
     Some(job)
 }
 
-/// Names other jobs only to a caller who may list them.
+/// Returns the error for an unknown job. Suggests other job names only to a caller that may list jobs.
 fn no_job_for_actor(actor: &Actor, state: &api::ClusterState, name: &Name) -> Error {
     let error = no_job(state, name);
     if actor.may(Verb::List).is_ok() { error } else { Error { hint: None, ..error } }
 }
 
-/// The error for a job that is not there, with the ones that are.
+/// Returns the error for an unknown job, with suggestions from the existing ones.
 pub fn no_job(state: &api::ClusterState, name: &Name) -> Error {
     Error::not_found(format!("no job {name}")).suggest(name.as_str(), state.jobs.keys().map(Name::as_str))
 }
@@ -93,12 +93,12 @@ fn find<'a>(state: &'a api::ClusterState, name: &Name) -> api::Result<&'a Arc<Jo
 }
 
 async fn create(State(control): State<Control>, Body(request): Body<JobRequest>) -> JsonResult<JobCreated> {
-    // The servers' reports say where the job's volumes are.
+    // The locations of the job's volumes come from the servers' reports.
     if request.template.as_ref().is_none_or(|template| template.volumes().next().is_some()) {
         wait_for_reports(&control).await;
     }
     let state = state_with_liveness(&control).await;
-    // What cannot be is refused before anything is read.
+    // Reject an invalid request before the base container's files are read.
     let spec = admit::job::create(&state, request.clone(), now())?;
     admit::references::check_avoided_exist(&state, &spec)?;
     host_ports::refresh(&control, &spec.template.publish, None).await;
@@ -122,7 +122,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
     Ok(Json(JobCreated { changed: changed.await?, name: spec.name }))
 }
 
-/// The image is named in the same commit as what needs it.
+/// Adds the image's record to the decision, so that it is stored in the same commit as the job that uses it.
 fn with_image(decision: Decision, cached: &CachedState, image: Option<&ImageRecord>) -> api::Result<Decision> {
     match image {
         Some(image) => decision.put(cached, format!("{}{}", store_key::IMAGES, image.name), image),
@@ -157,7 +157,7 @@ async fn upgrade(
     let state = control.cache.current().state;
     actor.may_upgrade(&state, state.jobs.get(&name).ok_or_else(|| no_job_for_actor(&actor, &state, &name))?, &request)?;
     let _coming = images::block_pruning(&control).await;
-    // A new image of the base container is a copy of its files.
+    // Committing the base container copies its files, so it requires the exec permission.
     let image = if actor.may(Verb::Exec).is_ok() { recommit_base(&control, &name, &request).await? } else { None };
     let asked = UpgradeRequest { image: image.as_ref().map(|image| image.name.clone()).or(request.image), ..request };
     let changed = change(&control, asked.dry_run, |cached| {
@@ -172,8 +172,8 @@ async fn upgrade(
     Ok(Json(changed.await?))
 }
 
-/// A job that was made of a container is made of it afresh, as it stands now, unless another image or an earlier revision is
-/// asked for.
+/// Commits the job's base container again, if the job was created from one, and returns the new image. Does nothing if the
+/// request names an image or an earlier revision.
 async fn recommit_base(control: &Control, name: &Name, request: &UpgradeRequest) -> api::Result<Option<ImageRecord>> {
     if request.image.is_some() || request.rollback.is_some() || request.dry_run {
         return Ok(None);
@@ -184,18 +184,18 @@ async fn recommit_base(control: &Control, name: &Name, request: &UpgradeRequest)
     let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
     let Some(base) = crate::image_commit::base_of(&state, template) else { return Ok(None) };
     let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
-    // Alone, its name could also mean the job that was made of it.
+    // Without a slot, the name could also resolve to the job that was created from the container.
     let there = base.slot.is_some() || state.containers.contains_key(&base.name);
     let subject = match there {
         true => crate::image_commit::resolve_subject(&state, &base),
         false => Err(Error::not_found(format!("no container {base}"))),
     };
     match subject {
-        // Its base is gone, and something else is wanted: the image stays.
+        // The base container is gone, but the request changes something else, so keep the current image.
         Err(error) if error.kind == api::Kind::NotFound && other => return Ok(None),
         outcome => outcome.map_err(|error| commits::base_commit_error(error, name))?,
     };
-    // What cannot be is refused before anything is read.
+    // Reject an invalid request before the base container's files are read.
     admit::job::upgrade(&state, spec, request, now())?;
     commits::commit_base(control, &base).await.map(Some).map_err(|error| commits::base_commit_error(error, name))
 }

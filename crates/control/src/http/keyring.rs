@@ -1,4 +1,4 @@
-//! The key ring: its state, requests to rotate it, and the recovery passphrase.
+//! The routes of the key ring: its state, rotation, and the recovery passphrase.
 
 use super::{
     JsonResult,
@@ -28,7 +28,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use wire::{encryption::recovery, server::Body};
 
-/// Fewest characters of a passphrase: whoever has a copy of the store can guess without limit.
+/// The minimum length of a passphrase, in characters. An attacker with a copy of the store can make unlimited guesses.
 const PASSPHRASE_MIN: usize = 12;
 
 pub fn routes() -> Router<Control> {
@@ -41,7 +41,8 @@ pub fn routes() -> Router<Control> {
 }
 
 async fn show(State(control): State<Control>) -> JsonResult<KeyringView> {
-    // A rotation that ends meanwhile deletes a key, and what was read before would seem unreadable.
+    // Retry if the ring changed meanwhile. A rotation that ends deletes a key, and values read before that would appear
+    // unreadable.
     let (ring, all) = loop {
         let ring = control.cache.current().state.keyring;
         let all = keyring::scan_encrypted(&control, &ring).await?;
@@ -63,14 +64,14 @@ async fn show(State(control): State<Control>) -> JsonResult<KeyringView> {
     }))
 }
 
-/// Query of a rotation.
+/// The query parameters for rotating the key ring.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Rotating")]
 pub struct RotateKeyringQuery {
-    /// Give up keys that are lost. What they encrypted stays unreadable for ever.
+    /// Abandon keys that are lost. Values that were encrypted with them stay unreadable permanently.
     #[serde(default)]
     force: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
@@ -134,14 +135,14 @@ async fn recover(
         if !is_locked {
             return Ok(Decision::unchanged("the passphrase is right, and no key is missing"));
         }
-        // Nobody knows where the lost file went. The rotation also makes every agent fetch the keys.
+        // The lost key file may be in the wrong hands. The rotation also makes every agent fetch the keys.
         let ring = Keyring { requested: Some(Request::Rotate), ..Keyring::clone(&cached.state.keyring) };
         Decision::with_summary("recover the key of secrets, and rotate it").put(cached, store_key::KEYRING.to_owned(), &ring)
     });
     Ok(record_event(&control, changed.await?, "recovered with the passphrase"))
 }
 
-/// Derives from one passphrase at a time: each takes 64 MiB.
+/// Runs a key derivation on a blocking thread. Only one runs at a time, because each uses 64 MiB.
 async fn derive<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     static DERIVATION_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let turn = DERIVATION_LOCK.lock().await;

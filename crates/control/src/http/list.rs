@@ -1,4 +1,4 @@
-//! Lists for many: cut into pages, filtered, sorted and counted here, and watched by what changes in them.
+//! List responses: pagination, filtering, sorting, counting, and watching for changed rows.
 
 use super::watch::watch;
 use crate::{Control, state_cache::CachedState};
@@ -17,58 +17,58 @@ use serde_json::{Map, Value};
 use std::{collections::BTreeMap, time::Duration};
 use wire::server::ApiError;
 
-/// How many rows there are in all, whatever the limit, is in this header.
+/// The response header with the total number of rows, regardless of the limit.
 pub const TOTAL_HEADER: &str = "x-total-count";
-/// Shortest time between two lines of changes: what changes several times meanwhile is told once.
+/// The shortest time between two lines of a change stream. Several changes in that time are merged.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Query of lists.
+/// The query parameters of list routes.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Listing")]
 pub struct ListQuery {
-    /// Send NDJSON, a line whenever the answer changes, instead of one answer.
+    /// Stream NDJSON with one line whenever the result changes, instead of sending a single response.
     #[serde(default)]
     pub watch: bool,
-    /// With `watch`: each line is an object with what has `changed` since the line before, by key, with the fields that are others now
-    /// (JSON merge patches), and with the keys of what is `gone`. The first line has everything.
+    /// With `watch`, send only differences. Each line is an object: `changed` maps row keys to JSON merge patches against the
+    /// previous line, and `gone` lists the keys of removed rows. The first line contains all rows.
     #[serde(default)]
     pub changes: bool,
-    /// At most so many rows. How many there are is in the header `x-total-count`.
+    /// The maximum number of rows. The total number is in the header `x-total-count`.
     #[serde(default)]
     pub limit: Option<usize>,
-    /// Only rows behind this name, whether a row still has it or not. Not together with `sort`.
+    /// Return only rows that sort after this name, whether or not a row still has it. Cannot be combined with `sort`.
     #[serde(default)]
     pub after: Option<String>,
-    /// Only rows whose name has this in it.
+    /// Return only rows whose name contains this text.
     #[serde(default)]
     pub q: Option<String>,
-    /// Only rows in this state.
+    /// Return only rows in this state.
     #[serde(default)]
     pub state: Option<InstanceState>,
-    /// Only rows on this server.
+    /// Return only rows on this server.
     #[serde(default)]
     pub server: Option<Name>,
-    /// By what they are sorted: `name`, the default, `state` or `server`; with `-` in front the other way round.
+    /// The sort field: `name` (the default), `state` or `server`. A leading `-` reverses the order.
     #[serde(default)]
     pub sort: Option<String>,
 }
 
-/// A row of a list.
+/// A row of a list response, with the fields that filters and sorting use.
 pub trait Row: Serialize + PartialEq + Clone + Send + Sync + 'static {
-    /// What people call it.
+    /// Returns the name shown to users.
     fn name(&self) -> &str;
 
-    /// What no other row has, as long as it is there.
+    /// Returns a key that is unique among the current rows.
     fn key(&self) -> String {
         self.name().to_owned()
     }
 
-    /// How it is, in one word.
+    /// Returns the row's state, if rows of this type have one.
     fn state(&self) -> Option<InstanceState> {
         None
     }
 
-    /// Where it is.
+    /// Returns the row's server, if rows of this type have one.
     fn server(&self) -> Option<&Name> {
         None
     }
@@ -104,7 +104,7 @@ impl Row for api::resource::RecordView {
     }
 }
 
-/// Where a name stands in a list: those without a job first, then instances by job and number.
+/// Returns the sort key of a name: standalone names first, then instances by job and slot number.
 fn sort_key(name: &str) -> (bool, &str, u32) {
     match name.split_once('/') {
         Some((job, slot)) => (true, job, slot.parse().unwrap_or_default()),
@@ -113,7 +113,7 @@ fn sort_key(name: &str) -> (bool, &str, u32) {
 }
 
 impl ListQuery {
-    /// Refuses an order that is none, and pages of rows that are not in the order of their names.
+    /// Rejects an unknown sort field, and `after` combined with `sort`.
     fn check(&self) -> Result<()> {
         match self.sort.as_deref().map(|by| by.trim_start_matches('-')) {
             None => Ok(()),
@@ -135,7 +135,8 @@ impl ListQuery {
         self.q.is_some() || self.state.is_some() || self.server.is_some() || self.sort.is_some()
     }
 
-    /// The rows asked for, and how many there would be without a limit. `all` is in order, and rows are made only as far as they are needed.
+    /// Returns the requested rows, and how many there would be without a limit. `all` must be sorted. Rows are built only as far
+    /// as needed.
     fn page<K, T: Row>(&self, mut all: Vec<(String, K)>, row: impl Fn(&K) -> Option<T>) -> (Vec<T>, usize) {
         if let Some(after) = &self.after {
             all.retain(|(name, _)| sort_key(name) > sort_key(after));
@@ -161,7 +162,8 @@ impl ListQuery {
     }
 }
 
-/// The answer to a query, now and as it changes. `all` says what there is, in order, each with its name; `row` makes a row of it.
+/// Responds to a list query, once or as a stream. `all` returns every item with its name, in order, and `row` builds the row for
+/// one item.
 pub fn list_response<K, T: Row>(
     control: &Control,
     query: ListQuery,
@@ -183,7 +185,7 @@ pub fn list_response<K, T: Row>(
     }
 }
 
-/// A line of a watch that sends changes.
+/// One line of a watch that sends only differences.
 #[derive(Debug, Default, PartialEq, Serialize)]
 struct Changes {
     changed: BTreeMap<String, Value>,
@@ -216,7 +218,7 @@ fn difference<T: Row>(before: &BTreeMap<String, T>, now: &BTreeMap<String, T>) -
     Changes { changed: others.map(patch).collect(), gone: before.keys().filter(|key| !now.contains_key(*key)).cloned().collect() }
 }
 
-/// The fields that are others now (RFC 7396); all when there was nothing before.
+/// Returns a JSON merge patch (RFC 7396) from `before` to `now`, or all of `now` if there was no previous value.
 fn patch(before: Option<Value>, now: Value) -> Value {
     match (before, now) {
         (Some(Value::Object(mut before)), Value::Object(now)) => {

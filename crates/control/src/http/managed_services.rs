@@ -1,4 +1,5 @@
-//! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
+//! The routes of managed services other than those for their records: request chains, certificates, and passwords that are shown
+//! once.
 
 use super::{
     JsonResult,
@@ -40,7 +41,7 @@ async fn chain(State(control): State<Control>, Path(name): Path<Name>, Query(que
     Ok(Json(managed_services::chain(&control, &control.cache.current().state, &record, query.host.as_deref()).await))
 }
 
-/// The certificates of sites and load balancers.
+/// Lists the certificates of sites, load balancers and databases.
 pub async fn certificates(State(control): State<Control>) -> Json<Vec<CertificateView>> {
     let state = control.cache.current().state;
     let ordered = plan::acme_hosts(&state);
@@ -68,15 +69,15 @@ pub async fn certificates(State(control): State<Control>) -> Json<Vec<Certificat
     )
 }
 
-/// Whose password is meant.
+/// Selects the database user whose password is shown.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
 #[schemars(rename = "Whose")]
 pub struct PasswordsQuery {
-    /// Default: every user's.
+    /// The database user. Default: all users.
     user: Option<String>,
 }
 
-/// Generated passwords that nobody has seen, by user. Of two who ask at once, one gets them.
+/// Returns the generated passwords that have not been shown yet, by user. If two requests race, only one receives them.
 async fn passwords(
     State(control): State<Control>,
     Path(name): Path<Name>,

@@ -1,4 +1,4 @@
-//! What Prometheus asks. The manager passes on the metrics of agents, so one address and one credential do for the whole cluster.
+//! The routes for Prometheus. The manager proxies the agents' metrics, so one address and one credential cover the whole cluster.
 
 use super::{JsonResult, advertised_address, managed_services, write::wait_for_reports};
 use crate::{Control, agents, metrics, proxy};
@@ -18,7 +18,7 @@ use wire::{
     server::ApiError,
 };
 
-/// An agent has this long: a little less than the default timeout of a scrape.
+/// The timeout for an agent's metrics: a little less than Prometheus's default scrape timeout.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(9);
 
 pub fn routes() -> Router<Control> {
@@ -34,7 +34,7 @@ fn metrics_path(rest: &str) -> String {
 }
 
 async fn cluster(State(control): State<Control>) -> Page {
-    // A manager that has just started would say that nothing runs.
+    // A manager that has just started has no reports yet, and would show that nothing runs.
     wait_for_reports(&control).await;
     let Json(certificates) = managed_services::certificates(State(control.clone())).await;
     metrics::collect(&control, &certificates)
@@ -56,15 +56,15 @@ async fn server(State(control): State<Control>, Path(name): Path<Name>) -> Resul
 /// A target in the format of the HTTP service discovery of Prometheus.
 #[derive(Serialize, JsonSchema)]
 pub struct TargetGroup {
-    /// The address at which the manager was asked.
+    /// The address that the client used to reach the manager.
     targets: Vec<String>,
     /// The path to scrape, and labels for all its series.
     labels: BTreeMap<String, String>,
 }
 
-/// A lost server stays a target, so that its `up` is 0 and not absent.
+/// Lists the scrape targets for Prometheus. A lost server stays a target, so that its `up` metric is 0 instead of absent.
 async fn targets(State(control): State<Control>, uri: Uri, headers: HeaderMap) -> JsonResult<Vec<TargetGroup>> {
-    // The address that Prometheus came by works for it, also through a forwarded port.
+    // Return the address that Prometheus used, which works for it even through a forwarded port.
     let asked = uri.authority().map(|own| own.as_str()).or_else(|| headers.get(HOST)?.to_str().ok());
     let address = asked.map_or_else(|| advertised_address(&control).map(|own| own.to_string()), |asked| Ok(asked.to_owned()))?;
     let state = control.cache.current().state;

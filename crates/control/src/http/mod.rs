@@ -1,4 +1,5 @@
-//! The HTTP API: one file for each noun. Handlers find out who asks, admit, commit, and answer; they decide nothing.
+//! The HTTP API, with one file per kind of object. Handlers identify the caller, run admission, commit and respond; they make no
+//! planning decisions.
 
 mod agent;
 pub mod apps;
@@ -65,7 +66,7 @@ use wire::server::{ApiError, Certificate};
 
 type JsonResult<T> = Result<Json<T>, ApiError>;
 
-/// Serves root's socket and the mTLS port for as long as the scope lives.
+/// Serves the API on the Unix socket and the mTLS port until the scope ends.
 pub fn serve(control: &Control, listener: TcpListener, certificate: Certificate, socket: PathBuf) {
     let router = deprecated::with_old_paths(router(control.clone()));
     let (tls_router, tls_scope) = (router.clone(), control.scope.clone());
@@ -145,7 +146,8 @@ async fn wait_for_propagation(State(control): State<Control>) -> Json<Propagatio
     Json(PropagationStatus { behind: crate::propagation::wait_until_applied(&control).await })
 }
 
-/// The answer of another registry. Its failure is a 502, so that nobody takes it for a fault of the manager.
+/// Converts the result of a call to an external service into a response. A failure becomes a 502, so that clients do not mistake
+/// it for a fault of the manager.
 fn upstream_response<T: serde::Serialize>(answer: api::Result<T>) -> Result<Response, ApiError> {
     match answer {
         Err(error) if error.kind == api::Kind::Failed => Ok((StatusCode::BAD_GATEWAY, Json(error)).into_response()),
@@ -157,10 +159,11 @@ async fn unknown_route(request: Request) -> ApiError {
     ApiError(Error::not_found(format!("there is no {} {} in this API", request.method(), request.uri().path())))
 }
 
-/// Longest refusal of axum's that is read.
+/// The maximum number of bytes read from the body of an axum rejection.
 const REJECTION_MAX_BYTES: usize = 4096;
 
-/// Refusals in axum's words (a query or a name that does not fit, a method that a path has not) become errors like all others.
+/// Middleware that converts axum's plain-text rejections (an invalid query or name, an unsupported method) into the API's JSON
+/// errors.
 async fn rejections_to_json(request: Request, next: Next) -> Response {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let (parts, body) = next.run(request).await.into_parts();
@@ -177,7 +180,7 @@ async fn rejections_to_json(request: Request, next: Next) -> Response {
     (parts.status, allow, Json(error)).into_response()
 }
 
-/// The address agents and joining servers find this manager at.
+/// Returns the address at which agents and joining servers reach this manager.
 pub fn advertised_address(control: &Control) -> api::Result<SocketAddr> {
     let cached = control.cache.current();
     let me = cached.state.servers.get(&control.server);

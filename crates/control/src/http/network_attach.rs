@@ -1,4 +1,4 @@
-//! Networks of containers and jobs, joined and left while they run.
+//! The routes that attach running containers and jobs to networks, detach them, and set static addresses.
 
 use super::{
     JsonResult, containers,
@@ -23,24 +23,24 @@ use serde::Deserialize;
 use std::net::Ipv4Addr;
 use wire::server::Body;
 
-/// Join a network, or leave it.
+/// A request to join or leave a network.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Attaching")]
 pub struct NetworkAttachRequest {
-    /// The network, with a wished address and further names there.
+    /// The network, with the requested address and aliases in it.
     attachment: Attachment,
-    /// Leave it.
+    /// Leave the network instead of joining it.
     #[serde(default)]
     leave: bool,
 }
 
-/// Give a container a static address.
+/// A request to give a container a static address.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Addressing")]
 pub struct SetAddressRequest {
-    /// The address. The interface gets it at once, `/etc/hosts` at the container's next start.
+    /// The new address. The interface gets it at once, and `/etc/hosts` at the container's next start.
     address: Ipv4Addr,
-    /// In this network. Default: the one that has the address.
+    /// The network to set the address in. Default: the one whose subnet contains the address.
     #[serde(default)]
     network: Option<Name>,
 }

@@ -1,4 +1,4 @@
-//! Finding the broken hop between servers or containers.
+//! The network check route, which finds the broken hop between servers or containers.
 
 use super::JsonResult;
 use crate::{Control, proxy};
@@ -17,7 +17,7 @@ use axum::{
 use plan::PathCheck;
 use std::{collections::BTreeMap, time::Duration};
 
-/// All of a server's attempts together.
+/// The timeout for all of one server's connection attempts together.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn routes() -> Router<Control> {
@@ -34,7 +34,7 @@ async fn check(State(control): State<Control>, Query(ends): Query<PathCheckQuery
     Ok(Json(futures_util::future::join_all(tried).await.concat()))
 }
 
-/// Has one server try its ways.
+/// Asks one server to test the network paths that start on it, and evaluates the results.
 async fn check_from_server(control: &Control, state: &ClusterState, server: Name, paths: Vec<PathCheck>) -> Vec<PathCheckView> {
     let attempts: Vec<ConnectivityProbe> = paths.iter().flat_map(PathCheck::probes).cloned().collect();
     let there = state.liveness(&server) == Liveness::Alive;

@@ -1,4 +1,4 @@
-//! Ports of containers and jobs, changed while they run.
+//! The route that publishes and unpublishes ports of running containers and jobs.
 
 use super::{
     JsonResult, containers,
@@ -21,13 +21,13 @@ use serde::Deserialize;
 use std::sync::Arc;
 use wire::server::Body;
 
-/// Publish a port of a container or job, or publish it no longer.
+/// A request to publish or unpublish a port of a container or job.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Publishing")]
 pub struct PublishPortRequest {
-    /// The port.
+    /// The port or port range.
     port: api::spec::PublishedPort,
-    /// Publish it no longer.
+    /// Unpublish the port instead of publishing it.
     #[serde(default)]
     remove: bool,
 }
@@ -85,7 +85,7 @@ async fn handle(
     Ok(Json(changed.await?))
 }
 
-/// A managed service with the port, or without it.
+/// Returns a managed service's record with the port published or unpublished.
 fn apply_to_managed(cached: &CachedState, record: &Record, target: &Target, request: Request) -> api::Result<Record> {
     if target.server.is_some() || target.slot.is_some() {
         crate::proxy::resolve(&cached.state, target)?;
@@ -102,7 +102,7 @@ fn apply_to_managed(cached: &CachedState, record: &Record, target: &Target, requ
     Ok(fresh)
 }
 
-/// The job that is meant, unless it is one of its instances, or a container with the same name.
+/// Returns the job that a target names, unless the target is one of its instances or a container has the same name.
 pub fn whole_job<'a>(cached: &'a CachedState, target: &Target) -> Option<&'a Arc<JobSpec>> {
     let whole = target.slot.is_none() && target.server.is_none() && !cached.state.containers.contains_key(&target.name);
     cached.state.jobs.get(&target.name).filter(|_| whole)

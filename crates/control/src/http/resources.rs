@@ -1,4 +1,4 @@
-//! Nouns: what all of the list in [`api::noun`] have in common. They are listed, shown, put and deleted here, whatever they are.
+//! The generic routes that list, show, put and delete every kind of resource in [`api::noun`].
 
 use super::{
     JsonResult,
@@ -41,7 +41,7 @@ use wire::server::{ApiError, Body};
 
 macro_rules! describe {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
-        /// Rows of the API's description.
+        /// The OpenAPI operations for every kind of resource.
         pub const OPERATIONS: &[Operation] = &[$(
             get(concat!("/v1/", $many), concat!("list_", $many), concat!("List ", $many)).listed::<RecordView>(),
             get(concat!("/v1/", $many, "/{name}"), concat!("show_", stringify!($word)), concat!("Show a ", stringify!($word))).watched::<RecordView>(),
@@ -51,49 +51,49 @@ macro_rules! describe {
                 .query::<DeleteResourceQuery>().answers::<ChangeSummary>(),
         )*];
 
-        /// What the braces in their paths stand for.
+        /// The path parameters of the resource routes.
         pub const PATH_PARAMETERS: &[PathParameter] = &[$(PathParameter::new::<Name>(concat!("/v1/", $many, "/{name}"), concat!("The ", stringify!($word), ".")),)*];
     };
 }
 api::resources!(describe);
 
-/// How a noun is put.
+/// The query parameters for creating or updating a resource.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Putting")]
 pub struct PutResourceQuery {
-    /// Only in the place of this version: 0 is for a new one. Default: whatever is there.
+    /// Write only if the stored resource has this generation; 0 means that it must not exist yet. Default: no condition.
     #[serde(default)]
     generation: Option<u64>,
-    /// Of a database: promote the replica even if it lacks transactions of the stopped primary. They are lost.
+    /// For a database: promote the replica even if it lacks transactions of the stopped primary. Those transactions are lost.
     #[serde(default)]
     force: bool,
-    /// Of a load balancer or web server: accept new backends whose job, container or service does not exist yet.
+    /// For a load balancer or web server: accept new backends whose job, container or service does not exist yet.
     #[serde(default)]
     allow_missing: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
 
-/// How a noun is deleted.
+/// The query parameters for deleting a resource.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[schemars(rename = "Deleting")]
 pub struct DeleteResourceQuery {
-    /// Of a share or pool: also forget its volumes.
+    /// For a share or pool: also delete the records of its volumes.
     #[serde(default)]
     force: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
 
-/// A noun that is meant.
+/// Identifies a resource by kind and name.
 struct ResourceId {
     kind: Kind,
     name: Name,
 }
 
-/// The routes of every kind.
+/// Returns the routes for every kind of resource.
 pub fn routes() -> Router<Control> {
     Kind::ALL.iter().fold(Router::new(), |router, kind| {
         let (kind, all) = (*kind, path::resources(*kind));
@@ -141,13 +141,13 @@ async fn show(
     Ok(watch(&control, move |cached| cached.state.records.get(kind, &name).map(|record| view(&cached.state, record))))
 }
 
-/// The record of this kind and name.
+/// Finds a stored or built-in resource by kind and name.
 pub fn find(state: &ClusterState, kind: Kind, name: &Name) -> api::Result<Arc<Record>> {
     let inborn = || plan::builtin(state, kind).filter(|record| record.name == *name).map(Arc::new);
     state.records.get(kind, name).cloned().or_else(inborn).ok_or_else(|| no_resource(state, kind, name))
 }
 
-/// The spec in the body of a request, normalised and validated.
+/// Parses, normalises and validates the spec in a request's body.
 fn parse(ResourceId { kind, name }: &ResourceId, body: serde_json::Value, stored: Option<&Record>) -> api::Result<Spec> {
     let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": body}));
     let spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", kind.as_str())))?;
@@ -225,7 +225,8 @@ fn rename_containers(mut decision: Decision, cached: &CachedState, record: &Reco
     Ok(decision)
 }
 
-/// Runs the checks that must ask servers before a record is stored. Returns the promotion of a replica that passed them or is forced.
+/// Runs the checks that must contact servers before a record is stored. Returns the promotion of a replica, if one passed them or
+/// is forced.
 async fn run_remote_checks(
     control: &Control,
     ResourceId { kind, name }: &ResourceId,
@@ -242,7 +243,7 @@ async fn run_remote_checks(
     wait_until_name_free(control, name).await;
     let state = state_with_liveness(control).await;
     let record = admitted(&state)?;
-    // `revise` skips this check, because an app's site and its container are stored in one commit.
+    // The backends are checked here and not in `upsert`, because an app's site and its container are stored in one commit.
     if !query.allow_missing {
         admit::backends::check(&state, &control.discovery.feed().current(), name, &record.spec)?;
     }

@@ -1,4 +1,4 @@
-//! Servers: joined, shown, drained, changed, removed; and the tokens they join with.
+//! The routes that join, show, drain, change and remove servers, and the routes for tokens.
 
 use super::{
     JsonResult, advertised_address,
@@ -41,7 +41,7 @@ use wire::{
     server::Body,
 };
 
-/// How long a server's certificate is good for. It is renewed when it joins anew.
+/// How long a server's certificate is valid, in days.
 pub const CERTIFICATE_DAYS: u64 = 365;
 
 pub fn routes() -> Router<Control> {
@@ -94,14 +94,14 @@ async fn drain(
     Ok(Json(changed.await?))
 }
 
-/// What of a server can be changed. What is absent stays.
+/// A change to a server's settings. Absent fields are unchanged.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Settings")]
 pub struct ServerSettingsRequest {
-    /// Labels to set; one that is null is taken away.
+    /// The labels to set. A label with the value `null` is removed.
     #[serde(default)]
     labels: BTreeMap<String, Option<String>>,
-    /// Another subnet for its containers, while it has none.
+    /// A new subnet for the server's containers. Allowed only while the server has no containers.
     #[serde(default)]
     subnet: Option<ipnet::Ipv4Net>,
 }
@@ -157,7 +157,7 @@ async fn set(
     Ok(Json(changed.await?))
 }
 
-/// A subnet lies in the cluster's range, has room, and overlaps no other server's.
+/// Checks that a subnet lies in the cluster's range, is large enough, and overlaps no other server's subnet.
 fn check_subnet(state: &api::ClusterState, name: &Name, subnet: ipnet::Ipv4Net) -> api::Result<()> {
     let range = state.cluster.as_ref().map(|cluster| cluster.range);
     if subnet.prefix_len() > 29 || subnet.trunc() != subnet {
@@ -207,7 +207,7 @@ async fn remove(
     Ok(Json(changed.await?))
 }
 
-/// Refuses a server that has containers.
+/// Rejects a server that still has containers.
 fn check_no_containers(state: &ClusterState, server: &ServerSpec) -> api::Result<()> {
     let name = &server.name;
     let held: Vec<_> = state.placements().filter(|(_, placement)| placement.server == *name).collect();
@@ -226,7 +226,7 @@ async fn list_tokens(State(control): State<Control>) -> JsonResult<Vec<Token>> {
 
 async fn create_token(State(control): State<Control>, who: Principal, Body(grant): Body<Grant>) -> JsonResult<Token> {
     let (token, write) = tokens::grant(&grant, advertised_address(&control)?, control.authority.fingerprint())?;
-    // A token is used as soon as it is printed: it has to be in the world by then, as every change.
+    // A token may be used as soon as it is printed, so it must be in the state cache by then. `change` waits for that.
     let decision = |_: &CachedState| Ok(Decision { writes: vec![write.clone()], ..Decision::default() });
     change(&control, false, decision).await?;
     if let Some(asked) = &grant.api {
@@ -331,7 +331,7 @@ mod tests {
     use super::{super::sample, *};
     use api::{image::registry::Access, primitives::quantity::Span};
 
-    /// Whoever reads a token off a terminal, or a script, uses it at once.
+    /// A user or a script may use a token as soon as it is printed.
     #[tokio::test]
     async fn a_token_is_valid_as_soon_as_it_is_returned() {
         let control = sample::control().await;

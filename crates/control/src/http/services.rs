@@ -1,4 +1,4 @@
-//! Services that containers and jobs offer, and checks of them, changed while they run.
+//! The routes for services and checks: those that running containers and jobs offer, and external ones.
 
 use super::{
     JsonResult, containers,
@@ -40,7 +40,7 @@ async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>
     Json(all)
 }
 
-/// What was registered, by people or by programs that know a Consul.
+/// Lists the services and checks that users or Consul clients have registered.
 fn registered_views(state: &discovery::State) -> Vec<ServiceView> {
     let line = |kind, name: &str, status| ServiceView {
         kind,
@@ -89,11 +89,11 @@ async fn publish(State(control): State<Control>, Body(request): Body<PublishRequ
     submit(&control, vec![Command::Register(registration)], format!("publish {what} {name} at {at}")).await
 }
 
-/// Which of the two is withdrawn.
+/// The query parameters for deregistering a service or check.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Withdrawing")]
 pub struct WithdrawQuery {
-    /// A service or a check.
+    /// Whether the name refers to a service or a check.
     kind: ServiceKind,
 }
 
@@ -160,7 +160,8 @@ async fn offer(
     Ok(Json(changed.await?))
 }
 
-/// Refuses to withdraw all services when there are none. `docker service rm` looks the same, and deletes the workload.
+/// Rejects withdrawing all services when there are none. The user may have meant the similar `docker service rm`, which deletes
+/// the workload.
 fn require_services(offering: &OfferChange, offers: &api::spec::Offers, target: &Target, delete: &str) -> api::Result<()> {
     if matches!(offering, OfferChange::WithdrawService(None)) && offers.services.is_empty() {
         let error = Error::not_found(format!("{target} offers no service, so nothing was removed"));

@@ -1,4 +1,5 @@
-//! Changes of shares and pools. The servers are asked before anything is stored, so a missing package or a wrong path leaves nothing behind.
+//! Creates and changes shares and pools. The servers are checked before anything is stored, so a missing package or a wrong path
+//! leaves nothing behind.
 
 use super::{
     JsonResult,
@@ -34,7 +35,7 @@ pub fn routes() -> Router<Control> {
     Router::new().route("/v1/pools/{name}/promote", post(promote))
 }
 
-/// Stores the record that `next` makes of the present one.
+/// Stores the share or pool record that `next` derives from the current cluster state.
 pub async fn put(
     control: &Control,
     dry_run: bool,
@@ -83,7 +84,7 @@ fn store_decision(cached: &CachedState, record: &Record) -> Result<Decision> {
     decision.put(cached, volume_key(name.as_str()), &whole)
 }
 
-/// Asks about each new directory, then about each new client.
+/// Asks the servers to check each new directory and each new client. With `claim`, they also claim the directories.
 async fn check_servers(control: &Control, state: &ClusterState, record: &Record, claim: bool) -> Result<Vec<Export>> {
     let Some(source) = Source::from_spec(&record.spec) else { return Ok(Vec::new()) };
     let before = plan::storage::shared::find(state, &record.name).and_then(|before| Source::from_spec(&before.spec));
@@ -121,7 +122,7 @@ async fn check_server(control: &Control, state: &ClusterState, server: &Name, ch
     })
 }
 
-/// Deletes the records of the volumes that go with a share or pool. Their data stays on its disks.
+/// Deletes the records of the volumes in a share or pool. Their data stays on its disks.
 pub fn delete_volume_records(cached: &CachedState, kind: Kind, name: &Name, force: bool) -> Result<Decision> {
     let mut all = plan::storage::shared::volumes(&cached.state, name).filter(|_| Kind::SHARED.contains(&kind));
     all.try_fold(Decision::default(), |decision, volume| {

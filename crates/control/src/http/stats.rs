@@ -1,4 +1,4 @@
-//! Use of resources, now and lately: asked of the agents that have the instances.
+//! Current and recent resource usage, fetched from the agents that run the instances.
 
 use crate::{Control, proxy, view};
 use api::{
@@ -22,19 +22,19 @@ pub fn routes() -> Router<Control> {
     Router::new().route(path::STATS, get(stats))
 }
 
-/// Query of the use of resources.
+/// The query parameters for resource usage.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Looking")]
 pub struct StatsQuery {
-    /// Also how it was since then. Agents remember two hours.
+    /// Also return the samples since this time. Agents retain two hours of samples.
     #[serde(default)]
     since: Option<Timestamp>,
-    /// Only these, with a comma between them.
+    /// A comma-separated list of the containers or instances to include.
     #[serde(default)]
     names: Option<String>,
 }
 
-/// What agents say, by server.
+/// The usage of each instance, by server.
 type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
 
 async fn stats(State(control): State<Control>, Query(query): Query<StatsQuery>) -> Json<Vec<StatsView>> {
@@ -64,7 +64,8 @@ async fn fetch_usage(
     futures_util::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// While an upgrade is under way, a slot has several instances of one name: the newest that is to run is meant.
+/// Builds one row per slot. During an upgrade a slot has several instances with the same name, and the row shows the newest that
+/// is meant to run.
 fn rows(
     state: &ClusterState,
     placements: &[(Owner<'_>, &Placement)],

@@ -1,4 +1,4 @@
-//! What goes through to the agent that has the container: exec, attach, logs, files, signals.
+//! The routes that are proxied to the agent that runs a container: exec, attach, logs, files and signals.
 
 use super::write::{Decision, change};
 use crate::{Control, agents::with_server_name, proxy};
@@ -42,7 +42,7 @@ fn locate(state: &ClusterState, target: &str) -> api::Result<(Name, InstanceId)>
     Ok((check_reachable(state, &target, &placement.server)?.clone(), placement.id))
 }
 
-/// The server of one instance of a target.
+/// Returns the server of the target's instance with this id.
 fn server_of<'a>(state: &'a ClusterState, target: &Target, id: InstanceId) -> api::Result<&'a Name> {
     let found = state.placements().find(|(owner, placement)| placement.id == id && *owner.name() == target.name);
     let (_, placement) = found.ok_or_else(|| Error::not_found(format!("{target} has no instance with the id {id}")))?;
@@ -56,7 +56,7 @@ fn check_reachable<'a>(state: &ClusterState, target: &Target, server: &'a Name) 
     Ok(server)
 }
 
-/// Commands run in, and output is followed of, what is switched on and goes on.
+/// Rejects a container that is stopped or frozen, since exec and attach need a running one.
 fn check_running(state: &ClusterState, target: &str) -> api::Result<()> {
     let target: Target = target.parse()?;
     let spec = state.containers.get(&target.name).filter(|_| target.slot.is_none());
@@ -71,7 +71,7 @@ fn check_running(state: &ClusterState, target: &str) -> api::Result<()> {
     }
 }
 
-/// Like [`forward`], for what only a running container can do.
+/// Like [`forward`], but first checks that the container is running.
 async fn forward_if_running(
     State(control): State<Control>,
     Path(target): Path<String>,
@@ -92,7 +92,7 @@ async fn forward(
     forward_to_instance(&control, &target, request, &format!("{verb}{query}")).await
 }
 
-/// What an instance says. While none of a job's is there, what the one before it said.
+/// Returns an instance's logs. While a job's slot has no instance, returns the logs of the previous one.
 async fn logs(
     state: State<Control>,
     Path(target): Path<String>,
@@ -117,7 +117,7 @@ async fn logs(
     }
 }
 
-/// The youngest instance of a name that is gone and has left its log on a server.
+/// Finds the most recent removed instance with this name whose log is still on a server.
 async fn find_previous_instance(control: &Control, state: &ClusterState, target: &Target) -> Option<(Name, InstanceId)> {
     let name = Target { server: None, ..target.clone() }.to_string();
     let alive = state.servers.keys().filter(|name| state.liveness(name) == Liveness::Alive);
@@ -134,7 +134,7 @@ async fn forward_to_instance(control: &Control, target: &str, request: Request, 
     send(control, &server, request, &format!("{}/{id}/{rest}", path::INSTANCES)).await
 }
 
-/// Lets the agent of a server answer a request.
+/// Forwards a request to a server's agent and returns the agent's response.
 async fn send(control: &Control, server: &Name, mut request: Request, uri: &str) -> Result<Response<Body>, ApiError> {
     *request.uri_mut() = uri.parse::<Uri>().map_err(|_| Error::usage(format!("{uri:?} is not a path")))?;
     let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous).to_string();
@@ -145,7 +145,7 @@ async fn send(control: &Control, server: &Name, mut request: Request, uri: &str)
     agent.forward(request).await.map_err(|error| firewall_hint(control, server, with_server_name(server, error)).into())
 }
 
-/// A server that sends heartbeats and takes no connection is probably behind a firewall.
+/// Adds a hint to a connection error. A server that sends heartbeats but accepts no connection is probably behind a firewall.
 fn firewall_hint(control: &Control, server: &Name, error: Error) -> Error {
     let state = control.cache.current().state;
     let is_direct = state.servers.get(server).is_some_and(|spec| spec.accepts_inbound() && !spec.manager);
@@ -155,16 +155,16 @@ fn firewall_hint(control: &Control, server: &Name, error: Error) -> Error {
     error.hint(format!("if a firewall closes its port {}: roost server set {server} {INBOUND_LABEL}=false", path::AGENT_PORT))
 }
 
-/// Query of a kill.
+/// The query parameters for sending a signal.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Kill")]
 pub struct KillQuery {
-    /// Number of the signal, 1 to 64; 9 when absent.
+    /// The signal's number, from 1 to 64. Default: 9.
     #[serde(default)]
     signal: Option<i32>,
 }
 
-/// Signal 9 when nothing is said, as `docker kill` does.
+/// The default signal, as in `docker kill`.
 pub const SIGKILL: i32 = 9;
 
 async fn kill(
@@ -179,12 +179,15 @@ async fn kill(
     }
     let stays_down = signal == SIGKILL && stop_after_kill(&control, &target).await?;
     let answer = forward_to_instance(&control, &target, request, &format!("signal/{signal}")).await;
-    // The stored spec stops it without grace. If its server was quicker than the signal, the manager or the agent refuses the signal.
+    // The stored spec stops the container without a grace period. If the agent acted on it before the signal arrived, the signal
+    // is rejected, so ignore that result.
     if stays_down { Ok(Json(()).into_response()) } else { answer }
 }
 
-/// Who kills a container that would be started again means it to stay down, as in docker; and one that is held still would end only once it
-/// is let go. An instance of a job is replaced all the same, and a container of a managed service is started again.
+/// Marks a killed container as stopped if it would otherwise restart (as in Docker) or is frozen, since a frozen one would exit
+/// only when unfrozen. Returns whether the spec changed.
+///
+/// A job's instance is still replaced, and a managed service's container is still restarted.
 async fn stop_after_kill(control: &Control, target: &str) -> api::Result<bool> {
     let target: Target = target.parse()?;
     let is_revived = |spec: &ContainerSpec| spec.template.containers.iter().any(|container| container.restart != Restart::No);

@@ -1,4 +1,4 @@
-//! Earlier versions of configs and secrets: listed, and restored as a new version.
+//! The routes that list the earlier versions of configs and secrets, and restore one as a new version.
 
 use super::{
     JsonResult,
@@ -30,14 +30,14 @@ pub fn routes() -> Router<Control> {
     })
 }
 
-/// Query of a rollback.
+/// The query parameters for rolling back a config or secret.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "RollingBack")]
 pub struct RollbackQuery {
     /// The version to restore. Default: the one before the current one.
     #[serde(default)]
     version: Option<u64>,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }

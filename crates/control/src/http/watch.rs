@@ -1,4 +1,4 @@
-//! Watching: the same answer again, whenever it has changed.
+//! Watch responses, which send a value again whenever it changes.
 
 use crate::{Control, state_cache::CachedState};
 use axum::response::Response;
@@ -7,22 +7,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Shortest time between two answers of a watch of this age. A young watch answers quickly, so that a short wait stays short.
-/// An old watch answers less often, because large answers use CPU time that starting instances need.
+/// Returns the minimum interval between two responses of a watch of this age. A new watch responds quickly, so that a short wait
+/// stays short. An old one responds less often, because large responses use CPU time that starting instances need.
 fn min_interval(age: Duration) -> Duration {
     (age / 32).clamp(Duration::from_millis(2), Duration::from_millis(50))
 }
 
-/// Query of everything that can be watched.
+/// The query parameters of routes that can be watched.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Watching")]
 pub struct WatchQuery {
-    /// Send NDJSON, a line whenever the answer changes, instead of one answer.
+    /// Stream NDJSON with one line whenever the result changes, instead of sending a single response.
     #[serde(default)]
     pub watch: bool,
 }
 
-/// NDJSON of `look`'s answers, each different from the one before; ends when there is no answer any more.
+/// Streams the results of `render` as NDJSON, skipping unchanged ones. The stream ends when `render` returns `None`.
 pub fn watch<T>(control: &Control, render: impl Fn(&CachedState) -> Option<T> + Send + 'static) -> Response
 where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! What webhooks have beyond their records: the state of their deliveries, and test messages.
+//! The webhook routes other than those for their records: delivery status and test messages.
 
 use super::{JsonResult, resources::find};
 use crate::{Control, webhooks};

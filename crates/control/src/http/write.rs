@@ -1,4 +1,5 @@
-//! Committing what was admitted: read a world, decide, commit under the guard of what was read; think again when it moved.
+//! Commits changes with optimistic concurrency: read the cached state, decide, and commit with guards on what was read. If a
+//! guard fails, decide again.
 
 use crate::{
     Control, liveness,
@@ -12,75 +13,74 @@ use std::time::Duration;
 use store::{Commit, Guard, StoreError, Write};
 use tokio::time::timeout;
 
-/// Times a change is thought over again because the store moved under it.
+/// How often a change is attempted when it conflicts with concurrent writes.
 const MAX_ATTEMPTS: usize = 20;
 
-/// Longest wait for the world to follow the store before a change is thought over again.
+/// The longest wait for the state cache to catch up with the store before a change is attempted again.
 const CACHE_LAG_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The planner looks at a change within milliseconds; who waits for that waits no longer than this.
+/// The longest wait for the planner to process a change. It normally takes milliseconds.
 const PLANNER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Query of every change whose request has no place for it.
+/// The query parameter for a dry run, on routes whose request body has no such field.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Trying")]
 pub struct DryRun {
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// Query of a removal that may be refused because of what is still there.
+/// The query parameters of a removal that is rejected while the object is in use.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Removal")]
 pub struct RemoveQuery {
-    /// Remove it even so: a container that runs, a server that holds containers.
+    /// Remove the object even if it is in use, such as a running container or a server that has containers.
     #[serde(default)]
     pub force: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// What a decision comes to.
+/// A change to commit: its writes, their preconditions, and a summary for the user.
 #[derive(Default)]
 pub struct Decision {
-    /// What it rests on.
+    /// The preconditions that must hold for the commit to succeed.
     pub guards: Vec<Guard>,
-    /// What to write.
     pub writes: Vec<Write>,
-    /// For people, a line each.
+    /// The lines that describe the change to the user.
     pub summary: Vec<String>,
-    /// Nothing has to be written after all.
+    /// Whether the request needs no change, so that nothing is written.
     pub unchanged: bool,
 }
 
 impl Decision {
-    /// A decision with this to say.
+    /// Creates a decision with one summary line and no writes yet.
     pub fn with_summary(line: impl Into<String>) -> Self {
         Self { summary: vec![line.into()], ..Self::default() }
     }
 
-    /// Nothing has to be done.
+    /// Creates a decision that changes nothing, with one summary line.
     pub fn unchanged(line: impl Into<String>) -> Self {
         Self { unchanged: true, ..Self::with_summary(line) }
     }
 
-    /// Writes a value, on condition that the key is as in `world`.
+    /// Adds a write, on condition that the key has not changed since `cached` was read.
     pub fn put<T: Serialize>(mut self, cached: &CachedState, key: String, value: &T) -> Result<Self> {
         self.guards.push(cached.guard_unchanged(&key));
         self.writes.push(Write::Put { key, value: encode(value)? });
         Ok(self)
     }
 
-    /// Both decisions in one commit.
+    /// Adds the guards and writes of `other`, so that both are applied in one commit. Its summary is dropped.
     pub fn and(mut self, other: Self) -> Self {
         self.guards.extend(other.guards);
         self.writes.extend(other.writes);
         self
     }
 
-    /// Deletes a key, on condition that it is as in `world`.
+    /// Adds a deletion, on condition that the key has not changed since `cached` was read.
     pub fn delete(mut self, cached: &CachedState, key: String) -> Self {
         self.guards.push(cached.guard_unchanged(&key));
         self.writes.push(Write::Delete { key });
@@ -88,19 +88,20 @@ impl Decision {
     }
 }
 
-/// The cluster once its servers have had time to be heard after a start, so that nothing is refused for want of news.
+/// Returns the cluster state once the liveness of all servers is known, so that a request just after the manager's start is not
+/// rejected for lack of it.
 pub async fn state_with_liveness(control: &Control) -> ClusterState {
     let _ = liveness::wait_until_known(control).await;
     control.cache.current().state
 }
 
-/// Waits, after the manager's start, until the servers have said what they run: before that everything would look stopped.
+/// Waits until the servers have reported after the manager's start. Before that, every container would appear stopped.
 pub async fn wait_for_reports(control: &Control) {
     let informed = |cached: &CachedState| plan::has_all_reports(&cached.state);
     let _ = timeout(plan::planner::liveness::START_GRACE.duration(), control.cache.subscribe().wait_for(informed)).await;
 }
 
-/// Waits until the planner has looked at a container that has just been made: the next command asks for it where it is.
+/// Waits until the planner has processed a new container, so that the user's next command finds it on its server.
 pub async fn wait_until_planned(control: &Control, name: &Name) {
     let known = |cached: &CachedState| {
         let plan = cached.state.container_plans.get(name);
@@ -110,7 +111,8 @@ pub async fn wait_until_planned(control: &Control, name: &Name) {
     let _ = timeout(PLANNER_TIMEOUT, control.cache.subscribe().wait_for(known)).await;
 }
 
-/// Waits a while until a name is free whose container is just going: removed, or gone by itself when its program ended.
+/// Waits briefly for a name to become free if its container is being removed, either on request or because its program has
+/// exited.
 pub async fn wait_until_name_free(control: &Control, name: &Name) {
     let free = |cached: &CachedState| {
         let state = &cached.state;
@@ -126,7 +128,7 @@ pub async fn wait_until_name_free(control: &Control, name: &Name) {
     let _ = timeout(PLANNER_TIMEOUT, control.cache.subscribe().wait_for(free)).await;
 }
 
-/// Waits until the planner no longer holds a slot to volumes that were given up at this time.
+/// Waits until the planner no longer binds a slot to the volumes that were abandoned at time `at`.
 pub async fn wait_until_home_released(control: &Control, name: &Name, slot: u32, at: Timestamp) {
     let known = |cached: &CachedState| {
         let plan = cached.state.job_plans.get(name);
@@ -135,14 +137,15 @@ pub async fn wait_until_home_released(control: &Control, name: &Name, slot: u32,
     let _ = timeout(PLANNER_TIMEOUT, control.cache.subscribe().wait_for(known)).await;
 }
 
-/// What a record comes to is stored nowhere: a spec that was written under its name would outlive the record.
+/// Rejects a write to a container or job that a resource expands to. Those are never stored, and a stored spec under the same
+/// name would outlive the resource.
 fn check_not_owned(state: &ClusterState, write: &Write) -> Result<()> {
     let (Write::Put { key, .. } | Write::Delete { key }) = write;
     let name = key.strip_prefix(api::cluster::store_key::CONTAINERS).or(key.strip_prefix(api::cluster::store_key::JOBS));
     name.map_or(Ok(()), |name| crate::admit::references::check_not_owned(state, name))
 }
 
-/// Only the steps of a transfer change a container that is being moved or copied.
+/// Rejects writes to a container that is being moved or copied, unless they are a step of the transfer.
 fn check_not_transferring(state: &ClusterState, writes: &[Write]) -> Result<()> {
     let keys = || writes.iter().map(|(Write::Put { key, .. } | Write::Delete { key })| key);
     if keys().any(|key| key.starts_with(api::cluster::store_key::TRANSFERS)) {
@@ -153,8 +156,8 @@ fn check_not_transferring(state: &ClusterState, writes: &[Write]) -> Result<()> 
         .try_for_each(|name| crate::admit::transfer::check_not_transferring(state, name))
 }
 
-/// Decides on the world as it is, and commits; again from the start when somebody was quicker. The answer comes when the change is
-/// durable and visible in the world.
+/// Runs `decide` on the current cached state and commits the result, retrying after a conflicting write. Returns once the change
+/// is durable and visible in the state cache.
 pub async fn change(
     control: &Control,
     dry_run: bool,
@@ -162,7 +165,8 @@ pub async fn change(
 ) -> Result<ChangeSummary> {
     let _ = liveness::wait_until_known(control).await;
     for _ in 0..MAX_ATTEMPTS {
-        // A guard covers only the keys that a change writes. Its checks read others: free subnets and ports, the users of a secret.
+        // Changes are serialised because guards cover only the written keys, while admission also reads others, such as free
+        // subnets, ports and the users of a secret.
         let _turn = control.admission_lock.lock().await;
         let cached = control.cache.current();
         let decision = decide(&cached)?;
@@ -172,7 +176,8 @@ pub async fn change(
         if dry_run || decision.unchanged {
             return Ok(ChangeSummary { revision: 0, unchanged: decision.unchanged, summary });
         }
-        // Watchers are not told of a commit that changes nothing, so the wait for the world would last until the next one.
+        // The store does not notify watchers of a commit that changes nothing, so the wait for the cache would last until the
+        // next commit.
         if decision.writes.iter().all(|write| cached.is_noop(write)) {
             return Ok(ChangeSummary { revision: 0, unchanged: true, summary });
         }

@@ -1,4 +1,4 @@
-//! What the manager counts while it runs: requests, commits and plans.
+//! The metrics that the manager records while it runs: API requests, store commits and planner runs.
 
 use http::StatusCode;
 use prometheus_client::metrics::{counter::Counter, family::Family, histogram::Histogram};
@@ -26,10 +26,9 @@ fn durations() -> Histogram {
 }
 
 impl Meters {
-    /// All at zero.
     pub fn new(store_file: PathBuf) -> Self {
         let commits = Family::<Label, Counter>::default();
-        // Prometheus sees no increase in a series that begins at 1.
+        // Create each series at 0, because Prometheus sees no increase in a series that starts at 1.
         for result in ["ok", "conflict", "error"] {
             commits.get_or_create(&[("result", result)]).inc_by(0);
         }
@@ -45,20 +44,20 @@ impl Meters {
         }
     }
 
-    /// The head of an answer of the API is ready.
+    /// Records an API request. `took` is the time until its response headers were ready.
     pub fn record_request(&self, operation: &'static str, status: StatusCode, took: Duration) {
         let label = [("operation", operation)];
         self.requests.get_or_create(&(label, [("code", status.as_u16())])).inc();
         self.request_duration.get_or_create(&label).observe(took.as_secs_f64());
     }
 
-    /// The planner has run.
+    /// Records one run of the planner.
     pub fn record_plan(&self, took: Duration) {
         self.plans.inc();
         self.plan_duration.observe(took.as_secs_f64());
     }
 
-    /// The same store, with its commits counted.
+    /// Wraps a store so that its commits are counted and timed.
     pub fn instrument(self: &Arc<Self>, store: Arc<dyn Store>) -> Arc<dyn Store> {
         Arc::new(Metered { store, meters: Arc::clone(self) })
     }

@@ -1,4 +1,5 @@
-//! Prometheus metrics of the cluster, computed from the world when asked for. Every state has a series, also at 0, so that alerts can compare.
+//! Prometheus metrics of the cluster, computed from the cached state on each scrape. Every state has a series, even at 0, so that
+//! alerts can compare them.
 
 mod manager;
 mod shared_storage;
@@ -15,7 +16,7 @@ use api::{
 };
 use wire::metrics::{Page, seconds};
 
-/// All of them.
+/// Collects all cluster metrics into one page.
 pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
     let (state, mut all) = (&control.cache.current().state, Page::default());
     let page = &mut all;
@@ -113,7 +114,8 @@ fn job(page: &mut Page, job: &JobView) {
     }
 }
 
-/// Slots of jobs that have no server are in no list of instances, and count as waiting.
+/// Counts the instances in a state. Job slots without a server appear in no list of instances, so `unplaced` adds them to the
+/// waiting ones.
 fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
     (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
 }
@@ -127,7 +129,8 @@ fn containers(page: &mut Page, cluster: &ClusterState) {
             count(&all, unplaced, state),
         );
     }
-    // Here and not on the agent: a container that keeps crashing hardly ever runs when it is scraped.
+    // Restarts are exported here rather than by the agent, because a container that keeps crashing is rarely running when it is
+    // scraped.
     for (id, one) in all.iter().filter(|one| one.phase.is_some()).filter_map(|one| Some((one.id?.to_string(), one))) {
         page.with_labels(&[("id", &id), ("name", &one.name)]).counter(
             "roost_container_restarts_total",

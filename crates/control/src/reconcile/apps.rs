@@ -1,5 +1,5 @@
-//! Apps of the store. Those that are being made are seen through. On which server their containers are is noted: their data stays there
-//! when they are removed, and is looked for there when the app is got again.
+//! Reconcilers for installed apps. One supervises installations in progress. The other records the server of each of an app's
+//! containers, because the data stays there after the container is removed and is needed when the app is installed again.
 
 use crate::{
     Control,
@@ -19,7 +19,7 @@ use api::{
 use base::reconcile::Outcome;
 use std::time::Duration;
 
-/// Looked at this often, and whenever the world has changed; but at most every [`PAUSE`].
+/// The longest time between two passes. A change of the cached state triggers one earlier, but at most every [`MIN_INTERVAL`].
 const PERIOD: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -52,8 +52,8 @@ fn is_due(state: &ClusterState) -> bool {
     state.apps.values().flat_map(|record| &record.parts).any(|part| new_home(state, part).is_some())
 }
 
-/// The server of a part's container, if the record names no server or a different one. A move or a promotion takes the data along.
-/// A container of the same name that mounts none of the part's volumes does not change a known server.
+/// Returns the server of a part's container, if the record names no server or a different one. A move or a promotion takes the
+/// data along. A container of the same name that mounts none of the part's volumes does not change a known server.
 fn new_home<'a>(state: &'a ClusterState, part: &AppPart) -> Option<&'a Name> {
     let spec = state.containers.get(&part.container)?;
     let placement = state.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
@@ -76,7 +76,7 @@ async fn record_servers(control: &Control) -> Outcome {
     outcome
 }
 
-/// The record with the servers of containers that have a new place. None: there is no news.
+/// Returns the app's record with the current servers of its containers, or `None` if none has changed.
 fn with_current_servers(state: &ClusterState, name: &Name) -> Option<AppRecord> {
     let mut record = state.apps.get(name)?.as_ref().clone();
     let mut news = false;

@@ -1,4 +1,4 @@
-//! Images made for clones and jobs go a while after the last that needed them.
+//! Deletes the images that were committed for clones and jobs, a while after their last user is gone.
 
 use crate::{
     Control, admit,
@@ -8,12 +8,12 @@ use api::{ClusterState, cluster::store_key, image::COMMIT_IMAGE_PREFIX};
 use base::{reconcile::Outcome, supervise::Signal, sync::IgnorePoison as _};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-/// Looked at so often.
+/// The interval between two passes.
 const PERIOD: Duration = Duration::from_secs(15);
-/// So long nobody must have needed one: instances that are being removed still use its files.
+/// How long an image must be unused before it is deleted. Instances that are being removed still use its files.
 const UNUSED_GRACE: Duration = Duration::from_secs(60);
 
-/// Since when each image has been needed by nobody, as far as this process has seen.
+/// The time at which this process first saw each image unused.
 type UnusedSince = Mutex<BTreeMap<String, tokio::time::Instant>>;
 
 /// Starts the reconciler.
@@ -38,13 +38,13 @@ async fn delete_unused(control: &Control, unused_since: &UnusedSince) -> Outcome
     outcome
 }
 
-/// Names of images of ours that neither a container nor a job needs, in any revision it may go back to.
+/// Returns the names of the committed images that no container or job needs, in any revision that it could roll back to.
 fn unused_images(state: &ClusterState) -> Vec<String> {
     let ours = state.images.values().filter(|record| record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX));
     ours.filter(|record| admit::image::needed_by(state, &record.digest).is_none()).map(|record| record.name.clone()).collect()
 }
 
-/// Those that have been so for long enough.
+/// Updates `unused_since`, and returns the images that have been unused for at least [`UNUSED_GRACE`].
 fn expired_images(
     unneeded: &[String],
     unused_since: &mut BTreeMap<String, tokio::time::Instant>,

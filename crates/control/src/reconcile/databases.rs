@@ -15,9 +15,9 @@ use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The longest pause. Certificates are renewed months before they expire.
+/// The longest time between two passes. Certificates are renewed months before they expire.
 const PERIOD: Duration = Duration::from_secs(600);
-/// The pause between two queries of a running upgrade.
+/// The interval between two queries of a running upgrade.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait for the state of an upgrade's helper container.
 const STATE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,7 +86,7 @@ async fn renew_all(control: &Control) -> Outcome {
         state.records.of_kind(Kind::Db).filter(|record| is_due(record)).map(|record| record.name.clone()).collect();
     let mut outcome = Outcome::Done;
     for name in &due {
-        // Admission replaces a certificate that is due.
+        // Storing the unchanged spec renews the certificate, because admission replaces one that is due.
         let renewed = change(control, false, |cached| match cached.state.records.get(Kind::Db, name) {
             Some(record) if is_due(record) => resource_records::upsert(control, cached, name, record.spec.clone()),
             _ => Ok(Decision::unchanged("")),

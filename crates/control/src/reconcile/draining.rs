@@ -1,6 +1,7 @@
-//! Tells agents when a draining instance gets no new requests, so that they stop it only then.
+//! Notifies agents when a draining instance no longer gets new requests, so that they stop it only then.
 //!
-//! The result is soft state. A manager that restarts waits again, and an agent that hears nothing stops the instance at its drain timeout.
+//! The result is soft state. A restarted manager waits again, and an agent that is never notified stops the instance at its drain
+//! timeout.
 
 use crate::{Control, http::write::wait_for_reports, propagation::wait_until_applied, state_cache::CachedState};
 use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted};
@@ -16,7 +17,7 @@ pub fn start(control: &Control) {
 }
 
 async fn run(control: &Control) -> Result<(), String> {
-    // Until the servers have reported, no instance seems to serve and no server would be waited for.
+    // Until the servers have reported, no instance appears ready and no server would be waited for.
     wait_for_reports(control).await;
     let (mut worlds, mut known) = (control.cache.subscribe(), BTreeSet::new());
     loop {

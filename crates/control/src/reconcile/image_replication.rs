@@ -1,4 +1,4 @@
-//! Images are on several servers, so that losing one loses no image: one copy at a time, in the background.
+//! Replicates images to several servers, so that losing one server loses no image. Makes one copy at a time, in the background.
 
 use crate::{Control, http::remove_unused_content, proxy, state_cache::CachedState};
 use api::{ClusterState, Name, Result, cluster::event::ObjectKind, image::ImageProgress, path};
@@ -12,18 +12,18 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// Looked at so often, whatever happens.
+/// The longest time between two passes.
 const PERIOD: Duration = Duration::from_secs(10);
-/// What happens wakes no sooner than this after the last look, for much does.
+/// The minimum time between two passes, because the cluster state changes often.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
-/// A copy that did not work is not tried again for so long.
+/// The delay before a failed copy is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// The server that fetches has to say something so often.
+/// The longest wait for the next progress line from the server that fetches the image.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Its report is waited for so long: as long as it does not say that it has the image, it would be asked again.
+/// The longest wait for the server to report the image. Until it does, it would be asked to fetch the image again.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Copies that did not work, by digest and server, and when.
+/// The times of failed copies, by digest and server.
 type FailedCopies = Mutex<BTreeMap<(String, Name), Instant>>;
 
 /// Starts the reconciler.
@@ -54,14 +54,14 @@ async fn copy_missing(control: &Control, failed: &FailedCopies) -> Outcome {
     }
 }
 
-/// Those that are not to be tried yet; forgets the others.
+/// Returns the failed copies that must not be retried yet, and removes the older entries.
 fn backing_off(failed: &FailedCopies, now: Instant) -> BTreeSet<(String, Name)> {
     let mut failed = failed.lock().ignore_poison();
     failed.retain(|_, since| now.saturating_duration_since(*since) < RETRY_DELAY);
     failed.keys().cloned().collect()
 }
 
-/// Has a server fetch an image, and waits until it reports it.
+/// Asks a server to fetch an image, and waits until the server reports it.
 pub async fn copy_image(control: &Control, state: &ClusterState, copy: &ImageCopy) -> Result<()> {
     let silent = |_| api::Error::unreachable(format!("server {} says nothing any more", copy.server));
     let agent = proxy::agent(control, state, &copy.server)?;
@@ -77,13 +77,13 @@ pub async fn copy_image(control: &Control, state: &ClusterState, copy: &ImageCop
     Err(api::Error::unreachable(format!("server {} went away", copy.server)))
 }
 
-/// Waits until the server says that it has it.
+/// Waits until the server's report lists the image.
 async fn wait_until_reported(control: &Control, copy: &ImageCopy) -> Result<()> {
     let here = |cached: &CachedState| cached.state.reports.get(&copy.server).is_some_and(|r| r.images.contains(&copy.digest));
     let mut listen = control.cache.subscribe();
     let late = |_| api::Error::unreachable(format!("server {} does not report {}", copy.server, copy.digest));
     let _ = timeout(REPORT_TIMEOUT, listen.wait_for(here)).await.map_err(late)?;
-    // Whoever deleted the image meanwhile did not know of this copy.
+    // If the image was deleted meanwhile, that deletion missed this copy.
     remove_unused_content(control, &copy.digest).await;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Jobs that follow their image's tag. One reconciler pulls tags that have changed in their registry. The other upgrades jobs whose
-//! tag has changed in the cluster, whoever changed it.
+//! Reconcilers for jobs that follow their image's tag. One pulls tags that have changed in their registry. The other upgrades
+//! jobs whose tag has changed in the cluster, for any reason.
 
 use crate::{
     Control, admit, clock,
@@ -19,7 +19,7 @@ use base::reconcile::{Outcome, run};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
 
-/// The longest pause. Changes of the store and the jobs' intervals wake them earlier.
+/// The longest time between two passes. Changes in the store and the jobs' intervals trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 
 /// Starts the reconcilers.
@@ -34,7 +34,8 @@ pub fn start(control: &Control) {
     });
 }
 
-/// `errors` holds the last error of each job, so that it becomes one event.
+/// Upgrades the jobs whose tag has changed. `errors` holds the last error of each job, so that a repeated error produces only one
+/// event.
 async fn upgrade(control: &Control, errors: &mut BTreeMap<Name, String>) -> Outcome {
     let (state, before) = (control.cache.current().state, std::mem::take(errors));
     let due: Vec<Name> = state
@@ -71,13 +72,13 @@ fn decide(control: &Control, cached: &CachedState, name: &Name) -> Result<Decisi
     Decision { guards: vec![control.leader.guard()], ..decision }.put(cached, store_key::for_name(store_key::JOBS, name), &fresh)
 }
 
-/// The last time that a registry was asked about a tag.
+/// The time and result of the last check of a tag in its registry.
 struct Poll {
     at: Instant,
     error: Option<String>,
 }
 
-/// The pulled images that jobs follow, each with the shortest of their intervals.
+/// Returns the pulled images that jobs follow, each with the shortest of those jobs' intervals.
 fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Duration)> {
     let mut all = BTreeMap::new();
     for job in state.jobs.values() {
@@ -92,7 +93,7 @@ fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Dura
 
 async fn poll(control: &Control, polls: &mut BTreeMap<String, Poll>) -> Outcome {
     let state = control.cache.current().state;
-    // After a start, the agent that asks the registries has to be heard first.
+    // After a start, wait until the agent that contacts the registries is alive.
     if admit::container::check_server_alive(&state, &control.server).is_err() {
         return Outcome::Failed;
     }

@@ -1,4 +1,4 @@
-//! Reconcilers. Each takes no input: it looks at the world and makes one thing true.
+//! The reconcilers. Each takes no input: it reads the cached state and brings one aspect of the cluster in line with it.
 
 mod apps;
 mod certificates;
@@ -19,7 +19,7 @@ mod wireguard_keys;
 
 use crate::Control;
 
-/// Starts them all.
+/// Starts all reconcilers.
 pub fn start(control: &Control) {
     placements::start(control);
     draining::start(control);

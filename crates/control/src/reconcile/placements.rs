@@ -1,4 +1,4 @@
-//! Makes the plan follow specs and reports: snapshot → [`plan::propose`] → one commit under the guard.
+//! Runs the planner: passes the cluster state to [`plan::propose`], and commits the new plans under the leader's guard.
 
 use crate::{Control, clock, state_cache::CachedState};
 use api::cluster::store_key;
@@ -12,7 +12,7 @@ use std::{
 };
 use store::{Commit, Guard, StoreError, Write};
 
-/// Looked at no later than this, whatever happens.
+/// The longest time between two passes.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// Starts the reconciler.
@@ -24,7 +24,8 @@ pub fn start(control: &Control) {
     });
 }
 
-/// Plans, unless the world is still the one whose sequence is `settled`: its plan left nothing to wait for.
+/// Runs the planner, unless the cached state still has the sequence number `planned_sequence`, for which the last run left
+/// nothing to wait for.
 async fn plan_if_changed(control: &Control, planned_sequence: &AtomicU64) -> Outcome {
     let cached = control.cache.current();
     if planned_sequence.load(Ordering::Relaxed) == cached.sequence {
@@ -65,8 +66,8 @@ async fn replan(control: &Control, cached: &CachedState) -> Outcome {
     outcome
 }
 
-/// Commits these pieces; gives the names of those that were written. One that no longer fits what it was thought up from is left out, and
-/// holds up none of the others.
+/// Commits these plan updates and returns the names of those that were written. An update whose inputs have changed is left out,
+/// so that it does not block the others.
 async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<String>, Outcome> {
     let whole = pieces.len();
     loop {
@@ -80,7 +81,7 @@ async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<Str
             Ok(revision) => {
                 control.cache.wait_for_revision(revision).await;
                 if pieces.len() < whole {
-                    // What was left out is thought over again.
+                    // Plan the omitted updates again.
                     control.wake_planner.wake();
                 }
                 return Ok(pieces.into_iter().map(|update| update.name).collect());
@@ -104,18 +105,18 @@ async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<Str
     }
 }
 
-/// The plan of one thing, with all it was thought up from.
+/// The writes for the plan of one container or job, with guards on the keys that it was derived from.
 struct PlanUpdate {
     name: String,
     guards: Vec<Guard>,
     writes: Vec<Write>,
 }
 
-/// Writes and bytes of one commit, which the store takes with room to spare.
+/// The maximum number of writes in one commit. Like [`MAX_COMMIT_BYTES`], it is well below the store's limit.
 const MAX_COMMIT_WRITES: usize = store::MAX_WRITES / 4;
 const MAX_COMMIT_BYTES: usize = store::MAX_COMMIT_BYTES / 4;
 
-/// As many commits as it takes, in order: the first one has the number of the next instance.
+/// Splits plan updates into commits, in order. The first commit holds the next instance id.
 fn split_into_commits(pieces: Vec<PlanUpdate>) -> Vec<Vec<PlanUpdate>> {
     let (mut all, mut size) = (vec![Vec::new()], (0, 0));
     for update in pieces {
@@ -135,7 +136,7 @@ fn split_into_commits(pieces: Vec<PlanUpdate>) -> Vec<Vec<PlanUpdate>> {
     all
 }
 
-/// The proposal in pieces, each guarded by everything it was thought up from and writes to.
+/// Converts a proposal to plan updates, each guarded by the keys that it was derived from and writes to.
 fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpdate>, serde_json::Error> {
     let mut all = Vec::new();
     if proposal.next_instance != cached.state.next_instance {
@@ -171,11 +172,11 @@ fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpd
     Ok(all)
 }
 
-/// Where the store has something.
+/// The store keys of one plan update.
 struct Keys {
-    /// What was asked for, if anything was.
+    /// The key of the spec, if there is one.
     spec: Option<String>,
-    /// What is planned for it.
+    /// The key of the plan.
     plan: String,
 }
 

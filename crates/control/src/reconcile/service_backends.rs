@@ -1,4 +1,5 @@
-//! Brings registered services into the world, as far as backends name them. Other registrations wake nobody.
+//! Copies the addresses of the registered services that backends name into the state cache. Other registrations do not wake the
+//! reconcilers.
 
 use crate::Control;
 use api::{Name, resource::Records};
@@ -10,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// Registrations may come by the thousand a second. Balancers follow them this often.
+/// The minimum interval between two updates for load balancers. Registrations may arrive thousands of times a second.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts the reconciler.
@@ -42,7 +43,8 @@ async fn run(control: &Control) -> Result<(), String> {
     }
 }
 
-/// Anybody may register. A loopback address would lead a balancer's clients to its own administration port.
+/// Returns the addresses of the registered instances of these services. Skips loopback addresses: any client may register one,
+/// and it would route a load balancer's clients to its own administration port.
 fn instances(state: &State, names: &BTreeSet<Name>) -> OrdMap<Name, Vec<SocketAddrV4>> {
     let of = |name: &Name| {
         let registered = state.group(name.as_str())?.healthy().iter().filter(|one| one.service.origin != Origin::Cluster);

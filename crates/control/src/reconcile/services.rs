@@ -1,4 +1,4 @@
-//! What containers and jobs offer becomes entries of service discovery, whenever it changes.
+//! Publishes the services and checks of containers and jobs to service discovery whenever they change.
 
 use crate::{Control, http::write::wait_for_reports};
 use api::{ClusterState, report::CheckState};
@@ -14,7 +14,7 @@ pub fn start(control: &Control) {
 }
 
 async fn run(control: &Control) -> Result<(), String> {
-    // Before servers have said what they run, everything would look withdrawn.
+    // Until the servers have reported, every service would appear withdrawn.
     wait_for_reports(control).await;
     let (mut listen, mut known) = (control.cache.subscribe(), Vec::new());
     loop {
@@ -27,7 +27,7 @@ async fn run(control: &Control) -> Result<(), String> {
     }
 }
 
-/// Servers are nodes, and what runs on them and is offered is a service there.
+/// Returns the derived discovery entries: a node for each server, and the services and checks of the instances on it.
 fn entries(state: &ClusterState) -> Vec<Entry> {
     let servers = state.servers.values().map(|server| {
         Entry::Node(Node {
@@ -51,13 +51,13 @@ fn entries(state: &ClusterState) -> Vec<Entry> {
     servers.chain(offered).collect()
 }
 
-/// A stable UUID for a server. Traefik tells instances apart by the ids of their node and their service.
+/// Derives a stable UUID for a server. Traefik tells instances apart by the ids of their node and their service.
 fn node_id(server: &str) -> String {
     let hex: String = Sha256::digest(server.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")
 }
 
-/// The services and checks of one instance. Check ids contain the instance's id, so a replacement has new checks.
+/// Returns the services and checks of one instance. Check ids contain the instance's id, so a replacement has new checks.
 fn services(own: &Offering<'_>, open: &RunningOffer<'_>, label: &str) -> Vec<Entry> {
     let node = own.server.map(ToString::to_string).unwrap_or_default();
     let mut out = Vec::new();

@@ -19,19 +19,19 @@ use base::reconcile::Outcome;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
-/// The longest pause. Every change of the cluster wakes it earlier.
+/// The longest time between two passes. Every change in the cluster triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// Pause before a chore that failed is tried again.
+/// The delay before a failed action is retried.
 const RETRY_DELAY: Span = Span::seconds(300);
-/// Scheduled snapshots have this before their date.
+/// The prefix of a scheduled snapshot's name, which is followed by its date.
 const PREFIX: &str = "auto";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Action {
-    /// The name of a snapshot's image.
+    /// Delete the expired snapshot with this image name.
     Expire(String),
     Take(Name),
-    /// The container is gone.
+    /// Delete the schedule of a container that no longer exists.
     Unschedule(Name),
 }
 
@@ -65,7 +65,7 @@ async fn run_due_action(control: &Control, postponed: &Mutex<BTreeMap<Action, Ti
     Outcome::RequeueAfter(due.since(now).duration())
 }
 
-/// A schedule's newest snapshot stays until there is a newer one.
+/// Lists all pending actions with their due times. A schedule's newest snapshot does not expire until there is a newer one.
 fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
     let (state, mut all, mut spared) = (&cached.state, Vec::new(), Vec::new());
     for (name, plan) in &cached.schedules {
@@ -87,7 +87,7 @@ fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
     all
 }
 
-/// Returns the least time until the same chore, which holds even if the server's clock is behind.
+/// Performs an action. Returns the minimum delay before it may run again, which applies even if the server's clock is behind.
 async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Result<Span> {
     match action {
         Action::Expire(image) => {

@@ -1,4 +1,4 @@
-//! API tokens: one that is revoked or expired loses its connections, and the last use of each is stored now and then.
+//! Closes the connections of revoked and expired API tokens, and periodically stores the last use of each token.
 
 use crate::{
     Control,
@@ -10,9 +10,9 @@ use api::{Span, Timestamp, cluster::store_key};
 use base::reconcile::{Outcome, run};
 use std::time::Duration;
 
-/// The longest pause. Changes, first uses and expiries wake the reconcilers earlier.
+/// The longest time between two passes. Changes, first uses and expiries trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(600);
-/// The stored last use may be this far behind, so that a scrape every few seconds writes nothing.
+/// How far the stored time of last use may lag, so that a scrape every few seconds causes no writes.
 const PRECISION: Span = Span::seconds(3600);
 
 /// Starts two reconcilers, so that a slow disk delays no revocation.

@@ -1,4 +1,4 @@
-//! Rotations of WireGuard keys begin when a key is old, and take their steps as the servers report.
+//! Starts rotating a WireGuard key when it is old, and advances each rotation as the servers report.
 
 use crate::{
     Control, clock,
@@ -10,7 +10,7 @@ use base::reconcile::Outcome;
 use plan::network::key_rotation;
 use std::time::Duration;
 
-/// The longest pause. Reports, commands and the age of a key wake it earlier.
+/// The longest time between two passes. Reports, commands and the age of a key trigger one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 
 /// Starts the reconciler.

@@ -10,12 +10,13 @@ use api::{
     spec::validate,
 };
 
-/// Fills in the digests of images. One that the record had stays, whatever its tag means by now: only an upgrade changes an image.
+/// Fills in the digests of images. An image that the record already had keeps its digest even if its tag has moved, because only
+/// an upgrade changes an image.
 pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
     let mut before = before.map(|before| before.spec.clone());
     let known: Vec<_> = before.iter_mut().flat_map(Spec::images).collect();
     for image in spec.images().into_iter().filter(|image| !known.contains(image)) {
-        // An upgrade that is taken back names its old image by the digest.
+        // The rollback of an upgrade names its old image by digest.
         if !image.digest.as_ref().is_some_and(|digest| state.reports.values().any(|report| report.images.contains(digest))) {
             image.digest = Some(admit::image::find(state, &image.name)?.digest.clone());
         }
@@ -23,19 +24,19 @@ pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record
     Ok(spec)
 }
 
-/// The record as it is stored, unless the cluster stands against it.
+/// Runs admission on a record, and returns the record as it is to be stored.
 pub fn admit_record(control: &Control, state: &ClusterState, record: Record) -> api::Result<Record> {
     let before = state.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
     let record = crate::database::with_certificate(control, state, record)?;
     let mut fresh = admit::secret_values::check(plan::admit_record(state, record, before)?, before, &control.secrets)?;
-    // A version whose key was given up cannot be restored.
+    // A version whose encryption key was abandoned cannot be restored.
     fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| control.secrets.open(value).is_ok()));
     admit::resource::check_total_size(state, &fresh)?;
     admit::resource::check(state, &fresh, clock::now())?;
     Ok(fresh)
 }
 
-/// The decision that the record of this name has this spec, whether there is one yet or not.
+/// Returns the decision that creates or updates the named resource with this spec.
 pub fn upsert(control: &Control, cached: &CachedState, name: &Name, spec: Spec) -> api::Result<Decision> {
     let kind = spec.kind();
     validate::check(spec.validate())?;
@@ -46,7 +47,7 @@ pub fn upsert(control: &Control, cached: &CachedState, name: &Name, spec: Spec) 
     Decision::default().put(cached, store_key::for_resource(kind, name), &next)
 }
 
-/// The record that comes after the one there is, if it may.
+/// Builds the next version of a record. Fails if `generation` is set and does not match the stored one.
 pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
     let (word, now) = (spec.kind().as_str(), clock::now());
     let version = before.map_or(0, |before| before.generation);
@@ -67,7 +68,7 @@ pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation
         history: before.map(|before| history(before, &spec)).unwrap_or_default(),
         generation: version + 1,
         created: before.map_or(now, |before| before.created),
-        // Each version has a time of its own: agents tell them apart by it.
+        // Each version gets a distinct timestamp, because agents use it to tell versions apart.
         changed: before.map_or(now, |before| now.max(Timestamp(before.changed.0 + 1))),
         spec: match before {
             Some(before) => spec.inherit_secrets(&before.spec),
@@ -76,10 +77,10 @@ pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation
     })
 }
 
-/// Earlier versions that are kept of a config or secret.
+/// The maximum number of earlier versions retained for a config or secret.
 const HISTORY_MAX: usize = 4;
 
-/// The versions that are kept beside `next`: fewer when the record would be too large for the store.
+/// Returns the earlier versions to store with `next`. Drops the oldest if the record would be too large for the store.
 fn history(before: &Record, next: &Spec) -> Vec<Record> {
     if !Kind::VERSIONED.contains(&next.kind()) {
         return Vec::new();

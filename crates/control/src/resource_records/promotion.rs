@@ -1,6 +1,6 @@
-//! The check that the promotion of a database's replica loses no transactions.
+//! Checks that promoting a database's replica loses no transactions.
 //!
-//! The check asks both servers, so it runs before the commit. The commit then verifies that the check still applies.
+//! The check contacts both servers, so it runs before the commit. The commit then verifies that the check still applies.
 
 use crate::{Control, agents::with_server_name, managed_services, proxy};
 use api::{
@@ -15,19 +15,19 @@ use api::{
 use std::time::Duration;
 use tokio::{io::AsyncReadExt as _, time::timeout};
 
-/// The longest time for the replica to apply what it has received, and for the comparison. Clients wait five minutes for an answer.
+/// The time allowed for the replica to apply what it has received, plus the comparison. Clients time out after five minutes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
-/// The largest archive of a primary's position, in bytes. PostgreSQL's control file has 8 KiB.
+/// The maximum size of the archive with a primary's log position, in bytes. PostgreSQL's control file has 8 KiB.
 const POSITION_MAX: u64 = 1 << 20;
 
 /// The state of a database that a promotion starts from.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Promotion {
-    /// The version of the record. Starting the primary changes it.
+    /// The generation of the database's record. Starting the primary changes it.
     generation: u64,
     /// The primary's server.
     from: Name,
-    /// Whether that server is lost or has left the cluster.
+    /// Whether the primary's server is lost or has left the cluster.
     is_lost: bool,
     engine: Engine,
 }
@@ -37,7 +37,7 @@ fn database(record: &Record) -> Option<&Db> {
 }
 
 impl Promotion {
-    /// The promotion that storing this record would cause, if any.
+    /// Returns the promotion that storing this record would cause, if any.
     pub fn detect(state: &ClusterState, next: &Record) -> Option<Self> {
         let (to, current) = (&database(next)?.server, state.records.get(next.spec.kind(), &next.name)?);
         let Db { server: from, engine, .. } = database(current).filter(|db| db.server != *to)?;
@@ -45,7 +45,7 @@ impl Promotion {
         Some(Self { generation: current.generation, from: from.clone(), is_lost, engine: *engine })
     }
 
-    /// The warning for a promotion whose primary cannot be asked.
+    /// Returns a warning if the primary's server is lost, so that the replica cannot be compared with it.
     pub fn warning(&self) -> Option<String> {
         let from = &self.from;
         self.is_lost.then(|| {

@@ -1,4 +1,4 @@
-//! API tokens: shown once, stored as a hash, with a role and an end.
+//! API tokens: bearer tokens with a role and an expiry. The secret is shown once, and only its hash is stored.
 
 use super::record::{BearerRecord, hash, id};
 use crate::store_codec::encode;
@@ -14,16 +14,16 @@ use api::{
 use std::net::SocketAddr;
 use store::Write;
 
-/// The default lifetime.
+/// The default lifetime of an API token.
 const DEFAULT_LIFETIME: Span = Span::seconds(90 * 86_400);
-/// The longest lifetime: that of the cluster's authority.
+/// The maximum lifetime of an API token, which equals that of the cluster's certificate authority.
 const MAX_LIFETIME: Span = Span::seconds(3650 * 86_400);
-/// Most addresses, and most repositories, of one token.
+/// The maximum number of addresses of one token, and also of its repositories.
 const LIST_MAX: usize = 8;
-/// Most characters of a description: it stands in a table.
+/// The maximum length of a token's description, in characters. Descriptions are shown in a table.
 const DESCRIPTION_MAX: usize = 100;
 
-/// A new token, and the write that makes it valid.
+/// Generates an API token, and returns it with the store write that makes it valid.
 pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<(Token, Write)> {
     let valid = valid.unwrap_or(DEFAULT_LIFETIME);
     if valid.0 == 0 || valid > MAX_LIFETIME {
@@ -41,7 +41,7 @@ pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, autho
     Ok((token, Write::Put { key: format!("{}{hash}", store_key::API_TOKENS), value: encode(&record)? }))
 }
 
-/// Checks a grant, and fills in its default repositories.
+/// Validates a grant, and fills in the default repositories of a deploy token.
 fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
     if grant.addresses.len().max(grant.repositories.len()) > LIST_MAX {
         return Err(Error::usage(format!("a token has at most {LIST_MAX} addresses and {LIST_MAX} repositories")));
@@ -56,7 +56,7 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
     match (&grant.role, grant.repositories.is_empty()) {
         (Role::Deploy(job), true) => grant.repositories.push(format!("team/{job}*")),
         (Role::Deploy(_), false) | (_, true) => {}
-        // To ignore them would give more than was meant.
+        // Ignoring the repositories would give the token more access than the user intended.
         (role, false) => {
             return Err(Error::usage(format!("the role {role} cannot be limited to repositories: use deploy:<job>")));
         }
@@ -64,7 +64,7 @@ fn admit(mut grant: ApiGrant) -> Result<ApiGrant> {
     Ok(grant)
 }
 
-/// A token as people see it. `used`: its last use, if that is not stored yet.
+/// Returns the API view of a stored token, without its secret. `used` is the time of its last use, if that is not stored yet.
 pub fn view(hash: &str, record: &BearerRecord, used: Option<Timestamp>) -> Token {
     let api = ApiToken { grant: record.grant.clone(), last_used: used.or(record.last_used), link: None };
     Token { id: id(hash), token: None, expires: record.expires, uses_left: 0, registry: None, api: Some(api) }

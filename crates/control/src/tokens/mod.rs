@@ -1,4 +1,5 @@
-//! Tokens; here those that servers join with: a secret shown once, stored as its hash, with an end and a number of uses.
+//! Creates, lists and finds tokens of all kinds, and implements join tokens. A join token is a secret that is shown once and
+//! stored as a hash, with an expiry and a number of uses.
 
 pub mod bearer;
 pub mod record;
@@ -14,25 +15,25 @@ use std::{net::SocketAddr, sync::Arc};
 use store::Write;
 use wire::join_token::JoinToken;
 
-/// A token is good for a day when nothing is said.
+/// The default lifetime of a join token.
 const DEFAULT_LIFETIME: Span = Span::seconds(24 * 3600);
-/// Most uses of one token.
+/// The maximum number of uses of one join token.
 const USES_MAX: u32 = 10_000;
 
-/// What a new token allows.
+/// A request for a new token: its kind, permissions and lifetime.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// How long it is good for; when absent a day, 90 days for the API, a year for the registry.
+    /// The token's lifetime. Default: a day for joining, 90 days for the API, a year for the registry.
     #[serde(default)]
     pub valid: Option<Span>,
-    /// How many servers may join with it; one when absent.
+    /// How many servers may join with the token. Default: one.
     #[serde(default)]
     pub uses: Option<u32>,
-    /// It is for the registry, and allows this there; servers do not join with it then.
+    /// Create a registry token with this access. Servers cannot join with such a token.
     #[serde(default)]
     pub registry: Option<Access>,
-    /// It is a bearer token for the API, with this role.
+    /// Create a bearer token for the API with this role.
     #[serde(default)]
     pub api: Option<api::cluster::access::ApiGrant>,
 }
@@ -41,7 +42,7 @@ fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
     Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None, api: None }
 }
 
-/// A new token, and the write that makes it good.
+/// Generates a token, and returns it with the store write that makes it valid.
 pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(Token, Write)> {
     if let Some(asked) = &grant.api {
         if grant.uses.is_some() || grant.registry.is_some() {
@@ -64,7 +65,7 @@ pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(T
     Ok((view(&hash, &record, Some(JoinToken { address, authority, secret }.to_string())), write))
 }
 
-/// Every token that is stored.
+/// Lists every stored token.
 pub fn list(cached: &CachedState, uses: &usage::TokenUsage) -> Vec<Token> {
     let token = |(key, value): (&String, &Arc<[u8]>)| {
         let record = serde_json::from_slice(value).ok()?;
@@ -75,10 +76,10 @@ pub fn list(cached: &CachedState, uses: &usage::TokenUsage) -> Vec<Token> {
     cached.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
 }
 
-/// Fewest characters of an id that name a token.
+/// The minimum length of an id prefix that identifies a token.
 const ID_MIN: usize = 4;
 
-/// The key of the token with this id.
+/// Returns the store key of the token whose id starts with `id`.
 pub fn find(cached: &CachedState, id: &str) -> Result<String> {
     let wanted = format!("{}{id}", store_key::TOKENS);
     let found = cached.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
@@ -89,7 +90,7 @@ pub fn find(cached: &CachedState, id: &str) -> Result<String> {
     found.ok_or_else(|| Error::not_found(format!("no token {id}")).hint("see: roost token list"))
 }
 
-/// The write that uses a token up by one. An unknown, used or expired one is refused.
+/// Returns a join token's store key and the write that consumes one of its uses. Rejects an unknown, used or expired token.
 pub fn spend(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
     let refused = |why: &str| Error::not_allowed(format!("the join token is {why}")).hint("make a new one: roost token create");
     let key = format!("{}{}", store_key::TOKENS, hash(secret));

@@ -1,47 +1,47 @@
-//! Tokens as they are stored: by their hash, so that nobody reads one out of the store.
+//! The stored records of tokens. Each is keyed by the hash of its secret, so reading the store does not reveal a token.
 
 use api::{Timestamp, cluster::access::ApiGrant, image::registry::Access};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Characters of a token's hash that people see.
+/// The number of leading characters of a token's hash that form its public id.
 const ID_LENGTH: usize = 12;
 
-/// One that servers join with.
+/// The stored record of a token with which servers join the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinRecord {
-    /// Until when.
+    /// When the token expires.
     pub expires: Timestamp,
-    /// How many may still join.
+    /// How many more servers may join with the token.
     pub uses_left: u32,
 }
 
-/// One of the registry.
+/// The stored record of a registry token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RegistryToken {
-    /// What it allows.
+    /// The access to the registry that the token grants.
     pub access: Access,
-    /// Until when.
+    /// When the token expires.
     pub expires: Timestamp,
 }
 
-/// One of the API.
+/// The stored record of an API token.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BearerRecord {
-    /// What it is for.
+    /// The token's role, description, addresses and repositories.
     pub grant: ApiGrant,
-    /// Until when.
+    /// When the token expires.
     pub expires: Timestamp,
-    /// Its last use, roughly.
+    /// The approximate time of the token's last use.
     pub last_used: Option<Timestamp>,
 }
 
-/// What is stored instead of a secret.
+/// Returns the hex-encoded SHA-256 hash that is stored in place of a token's secret.
 pub fn hash(secret: &str) -> String {
     hex::encode(Sha256::digest(secret.as_bytes()))
 }
 
-/// What people call a token.
+/// Returns the public id of a token, which is a prefix of its hash.
 pub fn id(hash: &str) -> String {
     hash.chars().take(ID_LENGTH).collect()
 }

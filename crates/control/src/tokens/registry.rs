@@ -1,16 +1,17 @@
-//! Tokens of the registry: a word shown once, stored as its hash, with what it allows and an end.
+//! Registry tokens. The secret is shown once, and its hash is stored with an access level and an expiry.
 
 use super::record::{RegistryToken, hash, id};
 use crate::{state_cache::CachedState, store_codec::encode};
 use api::{Result, Timestamp, cluster::store_key, image::registry::Access, primitives::quantity::Span, view::Token};
 use store::Write;
 
-/// Tells a token of the registry from one that servers join with.
+/// The prefix that distinguishes registry tokens from join tokens.
 const PREFIX: &str = "roost-registry-";
-/// A token is good for a year when nothing is said: programs use it, and nobody types it anew each day.
+/// The default lifetime of a registry token. It is a year because these tokens are configured in programs, not typed in every
+/// day.
 const DEFAULT_LIFETIME: Span = Span::seconds(365 * 24 * 3600);
 
-/// A new token, and the write that makes it good.
+/// Generates a registry token, and returns it with the store write that makes it valid.
 pub fn grant(access: Access, valid: Option<Span>) -> Result<(Token, Write)> {
     let text = format!("{PREFIX}{}", wire::join_token::secret());
     let record = RegistryToken { access, expires: Timestamp(base::env::now_millis()).after(valid.unwrap_or(DEFAULT_LIFETIME)) };
@@ -19,12 +20,12 @@ pub fn grant(access: Access, valid: Option<Span>) -> Result<(Token, Write)> {
     Ok((view(&hash, &record, Some(text)), write))
 }
 
-/// A token as people see it.
+/// Returns the API view of a registry token. `token` is the secret, which is available only at creation.
 pub fn view(hash: &str, record: &RegistryToken, token: Option<String>) -> Token {
     Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access), api: None }
 }
 
-/// What a token allows, if it is one and still good.
+/// Returns the access that a registry token grants, or `None` if the token is unknown or has expired.
 pub fn access(cached: &CachedState, text: &str) -> Option<Access> {
     let record = cached.registry_tokens.get(&hash(text))?;
     (Timestamp(base::env::now_millis()) <= record.expires).then_some(record.access)

@@ -1,4 +1,5 @@
-//! Soft state of API tokens in use: when each was last seen, what it has uploaded, and the signal that ends its connections.
+//! In-memory state of the API tokens in use: each token's last use, the blobs it has uploaded, and the signal that closes its
+//! connections.
 
 use super::record::{BearerRecord, hash};
 use crate::state_cache::CachedState;
@@ -10,10 +11,10 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Uploads remembered for one token: many more than the pushes under way have layers.
+/// The maximum number of uploads remembered for one token. This is far more than the number of layers in concurrent pushes.
 const UPLOADS_MAX: usize = 4096;
 
-/// By the token's hash.
+/// The usage of each API token, keyed by the token's hash.
 #[derive(Default)]
 pub struct TokenUsage(Mutex<HashMap<String, Usage>>);
 
@@ -24,7 +25,7 @@ struct Usage {
     uploads: VecDeque<String>,
 }
 
-/// A caller with a valid token.
+/// A caller that has presented a valid API token.
 #[derive(Clone)]
 pub struct Bearer {
     pub hash: String,
@@ -38,7 +39,8 @@ impl TokenUsage {
         self.0.lock().ignore_poison()
     }
 
-    /// Checks a token, and notes its use. A first use wakes `look`, whose reconciler then watches the token's end.
+    /// Authenticates an API token and records its use. The first use wakes `reconciler`, which then watches for the token's
+    /// expiry or revocation.
     pub fn authenticate(&self, cached: &CachedState, secret: &str, reconciler: &Signal) -> Result<Bearer> {
         let refused = |why: String| Error::not_allowed(why).hint("ask an administrator for a new one");
         let (hash, now) = (hash(secret), Timestamp(base::env::now_millis()));
@@ -56,15 +58,15 @@ impl TokenUsage {
         Ok(Bearer { hash, record, ended: entry.ended.clone() })
     }
 
-    /// When this process last saw a token.
+    /// Returns when this process last authenticated the token.
     pub fn last_used(&self, hash: &str) -> Option<Timestamp> {
         self.lock().get(hash).map(|entry| entry.last)
     }
 
-    /// Ends the connections of tokens that are revoked or expired. Returns the next expiry of a token in use.
+    /// Closes the connections of tokens that are revoked or expired. Returns the next expiry of a token in use.
     pub fn close_invalid_connections(&self, cached: impl FnOnce() -> CachedState, now: Timestamp) -> Option<Timestamp> {
         let mut all = self.lock();
-        // Read under the lock: an older world would not know a token that was made and used meanwhile.
+        // Read the state under the lock, because an earlier state could lack a token that was created and used in the meantime.
         let tokens = cached().api_tokens;
         let valid_until = |hash: &String| tokens.get(hash).map(|record| record.expires).filter(|expires| *expires > now);
         all.iter_mut()
@@ -74,7 +76,7 @@ impl TokenUsage {
         all.keys().filter_map(valid_until).min()
     }
 
-    /// The holder of a token has proved that it has this blob.
+    /// Records that a token has uploaded a blob, which proves that the client has the blob's content.
     pub fn record_upload(&self, hash: &str, digest: &str) {
         if let Some(entry) = self.lock().get_mut(hash) {
             entry.uploads.push_front(digest.to_owned());
@@ -82,7 +84,7 @@ impl TokenUsage {
         }
     }
 
-    /// Whether it has.
+    /// Whether the token has recently uploaded the blob with this digest.
     pub fn has_uploaded(&self, hash: &str, digest: &str) -> bool {
         self.lock().get(hash).is_some_and(|entry| entry.uploads.iter().any(|known| known == digest))
     }

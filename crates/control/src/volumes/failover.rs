@@ -1,7 +1,8 @@
-//! The manager's side of leases, and the fail-over that follows when one has run out. The rules are in [`api::volume::lease`].
+//! The manager's side of volume leases, and the fail-over that follows when a lease expires. The rules are in
+//! [`api::volume::lease`].
 //!
-//! A renewal writes the holder's key under a guard on the volume. A fail-over writes the volume under a guard on that key. Both are
-//! guarded by the leader's key. So the store lets only one of them happen, however many managers there are.
+//! A renewal writes the holder's key with a guard on the volume. A fail-over writes the volume with a guard on that key. Both are
+//! also guarded by the leader key. The store therefore commits only one of the two, however many managers there are.
 
 use super::{diff_decision, inspect, record_event, volume_key};
 use crate::{
@@ -18,10 +19,10 @@ use api::{
 use plan::storage::volume::{Candidate, Group};
 use store::{Commit, Guard, StoreError, Write};
 
-/// Times a renewal is tried when a record changes under it.
+/// The maximum number of attempts at a renewal when volume records change concurrently.
 const MAX_ATTEMPTS: usize = 3;
 
-/// The lease of a volume's present holder, after a renewal if one is asked for.
+/// Returns the time until which a volume's current holder may be writing. If `renews` is set, extends the lease first.
 pub fn lease(control: &Control, volume: &Volume, renews: bool) -> TakeoverTimer {
     let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
     control.volumes.with_entry(&volume.name, |notes| {
@@ -34,7 +35,8 @@ pub fn lease(control: &Control, volume: &Volume, renews: bool) -> TakeoverTimer 
     })
 }
 
-/// Renews the leases that a server may have.
+/// Renews the requested leases of the volumes that the server still holds at the given epoch, and returns those that were
+/// renewed.
 pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> Result<Epochs> {
     for _ in 0..MAX_ATTEMPTS {
         let cached = control.cache.current();
@@ -56,19 +58,20 @@ pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> R
     Err(Error::conflict("the volumes kept changing while their leases were renewed"))
 }
 
-/// What a try came to.
+/// The outcome of a fail-over attempt.
 pub enum Outcome {
     Done(ChangeSummary),
-    /// The holder may be writing for so long.
+    /// The attempt came too early: the current holder may still be writing for this long.
     Early(Span),
 }
 
-/// Makes a copy the holder, once the former holder has surely stopped. `accepted` is a loss beyond the declared one.
+/// Promotes a copy of a volume to be its holder, once the previous holder is certain to have stopped. `accepted` is the data loss
+/// that the user accepts even if it exceeds the volume's RPO.
 pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
     let (state, name) = (control.cache.current().state, &volume.name);
     let group = plan::storage::volume::group(&state, name);
     let (holder, members) = members(&state, volume, &group)?;
-    // Read before the leases are: a renewal that they do not show yet changes this revision.
+    // Read the renewal key before the leases, so that a renewal which the leases do not show yet fails this guard.
     let key = store_key::for_name(store_key::RENEWALS, holder);
     let unrenewed =
         Guard::Unchanged { revision: control.store.get(&key).await.map_err(store_error)?.map_or(0, |entry| entry.revision), key };
@@ -103,7 +106,8 @@ pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_r
     Ok(Outcome::Done(changed))
 }
 
-/// The holder and the records of a group. All need copies: a pod never starts with some of its data.
+/// Returns the holder and the records of a group of volumes. Fails unless all are replicated, because a pod must never start with
+/// only part of its data.
 fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Result<(&'a Name, Vec<&'a Volume>)> {
     let name = &volume.name;
     let holder =
@@ -117,7 +121,8 @@ fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Re
     Ok((holder, group.iter().map(member).collect::<Result<_>>()?))
 }
 
-/// When the promises of a server end, if it answers and has all copies.
+/// Returns when a server's promises not to take over these volumes expire. Returns `None` if the server does not respond or lacks
+/// one of the copies.
 async fn promise_expiry(control: &Control, members: &[&Volume], server: &Name) -> Option<Timestamp> {
     let mut end = Timestamp(0);
     for member in members {
@@ -138,7 +143,7 @@ fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timest
     Some(Candidate { server: server.clone(), loss, is_fresh, fits })
 }
 
-/// Why a volume could not fail over by itself now, a sentence each.
+/// Returns the reasons why a volume could not fail over automatically now, one sentence each.
 pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<String> {
     let Some(wanted) = volume.replication else { return Vec::new() };
     let late = volume.copies.iter().filter_map(|(server, taken)| match taken.map(|taken| clock::now().since(taken)) {

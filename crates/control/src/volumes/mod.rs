@@ -1,4 +1,5 @@
-//! What the routes and the reconciler of volumes share: calls to agents, commits, and what the manager knows without storing it.
+//! Code shared by the volume routes and the volume reconciler: calls to agents, commits, and the manager's in-memory state of
+//! volumes.
 
 pub mod failover;
 
@@ -26,22 +27,22 @@ use std::{
     time::Duration,
 };
 
-/// Longest wait for an agent that copies a volume on its own disk.
+/// The timeout for a volume operation on an agent, which may have to copy a whole volume on its own disk.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(86_400);
-/// Longest wait for an agent that only looks.
+/// The timeout for inspecting a volume on an agent.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Soft state about volumes.
+/// The in-memory state of all volumes, by name. It is lost when the manager restarts.
 #[derive(Default)]
 pub struct VolumeTracker(Mutex<BTreeMap<String, TrackedVolume>>);
 
-/// Soft state about one volume.
+/// The in-memory state of one volume.
 #[derive(Default)]
 pub struct TrackedVolume {
-    /// The lease of the holder of an epoch.
+    /// The epoch of the volume's holder, and the time until which that holder's lease may be valid.
     pub lease: Option<(u64, TakeoverTimer)>,
     pub progress: Option<TransferProgress>,
-    /// What does not work, by the task that tries it.
+    /// The current error of each failing task, keyed by task.
     pub errors: BTreeMap<String, Error>,
 }
 
@@ -59,7 +60,7 @@ impl VolumeTracker {
     }
 }
 
-/// Has an agent do something with volumes.
+/// Sends the volume operation `verb` to a server's agent, and returns the response.
 pub async fn call_agent<T: DeserializeOwned>(
     control: &Control,
     server: &Name,
@@ -73,14 +74,14 @@ pub async fn call_agent<T: DeserializeOwned>(
         .map_err(|error| agents::with_server_name(server, error))
 }
 
-/// What a server has of a volume.
+/// Queries a server's agent for the data that it has of a volume.
 pub async fn inspect(control: &Control, server: &Name, name: &str) -> Result<VolumeInspection> {
     crate::admit::volume::check_reachable(&control.cache.current().state, name, server)?;
     let late = |_| Error::unreachable(format!("server {server} does not answer"));
     tokio::time::timeout(INSPECT_TIMEOUT, call_agent(control, server, "inspect", &name)).await.map_err(late)?
 }
 
-/// Finishes work even if the client goes away, so that nothing is left half done.
+/// Runs `work` in a background task, so that it completes even if the client disconnects and nothing is left half done.
 pub fn run_detached<T: Send + 'static>(
     control: &Control,
     work: impl Future<Output = Result<T>> + Send + 'static,
@@ -98,7 +99,8 @@ pub fn record_event(control: &Control, name: &str, message: impl Into<String>) {
     control.events.record(api::cluster::event::ObjectKind::Volume, name, message);
 }
 
-/// Writes all that differs in another version of the cluster, if this manager still leads.
+/// Returns a decision that writes the volumes, containers, plans and apps that are new or changed in `next`. It commits only if
+/// this manager is still the leader.
 pub fn diff_decision(control: &Control, cached: &CachedState, next: &ClusterState) -> Result<Decision> {
     let now = &cached.state;
     let mut decision = Decision { guards: vec![control.leader.guard()], ..Decision::default() }
@@ -108,7 +110,8 @@ pub fn diff_decision(control: &Control, cached: &CachedState, next: &ClusterStat
         .and(put_changed(cached, store_key::JOB_PLANS, &now.job_plans, &next.job_plans)?)
         .and(put_changed(cached, store_key::APPS, &now.apps, &next.apps)?);
     decision.unchanged = decision.writes.is_empty();
-    // The planner guards this key with every placement, so none is made for a holder that has just changed.
+    // Every placement is guarded by this key. Changing it stops the planner from placing an instance on a volume's previous
+    // holder.
     let has_moved =
         next.volumes.values().any(|volume| now.volumes.get(&volume.name).is_none_or(|old| old.holder != volume.holder));
     if has_moved {
@@ -128,12 +131,12 @@ fn put_changed<K: Ord + Clone + Display, T: Eq + Serialize>(
     differing.try_fold(Decision::default(), |decision, (name, value)| decision.put(cached, format!("{prefix}{name}"), value))
 }
 
-/// The cluster with this record.
+/// Returns a copy of the cluster state in which this volume record is added or replaced.
 pub fn state_with_volume(state: &ClusterState, volume: Volume) -> ClusterState {
     ClusterState { volumes: state.volumes.update(volume.name.clone(), Arc::new(volume)), ..state.clone() }
 }
 
-/// Changes the records that are meant.
+/// Applies `edit` to every volume record that `is_selected` accepts, and commits the result.
 pub async fn update_matching(
     control: &Control,
     is_selected: impl Fn(&Volume) -> bool,
@@ -151,14 +154,14 @@ pub async fn update_matching(
     Box::pin(change(control, false, decide)).await
 }
 
-/// Whether a volume takes part in the move of another.
+/// Whether two volumes belong to the same move.
 pub fn moves_with(volume: &Volume, other: &Volume) -> bool {
     let is_same =
         volume.moving.as_ref().zip(other.moving.as_ref()).is_some_and(|(one, two)| (one.id, &one.to) == (two.id, &two.to));
     is_same && volume.holder == other.holder
 }
 
-/// Gives a move up. The containers run on the source again.
+/// Aborts a volume's move and records the error. The containers then run on the source server again.
 pub async fn abort_move(control: &Control, volume: &Volume, error: &Error) -> Result<ChangeSummary> {
     let end = |_: &ClusterState, member: &mut Volume| {
         plan::storage::volume::end_move(member);

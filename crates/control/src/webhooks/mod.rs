@@ -1,6 +1,8 @@
-//! Sends events to webhooks: in order, at least once. Each webhook has a worker of its own, so a slow one holds up no other.
+//! Delivers events to webhooks, in order and at least once. Each webhook has its own worker, so a slow receiver does not delay
+//! the others.
 //!
-//! The queue is the log of events itself, and a cursor in the store. Failures make no events, which would be sent and fail in turn.
+//! The queue is the event log itself, plus a cursor in the store. Failed deliveries create no events, because those would be sent
+//! and fail in turn.
 
 mod retry;
 mod worker;
@@ -26,7 +28,7 @@ use std::{
 };
 use wire::webhook::{Failure, Receiver};
 
-/// How deliveries go, by webhook.
+/// The delivery statistics of each webhook, held in memory.
 #[derive(Default)]
 pub struct DeliveryTracker(Mutex<BTreeMap<Name, Deliveries>>);
 
@@ -35,7 +37,7 @@ impl DeliveryTracker {
         self.0.lock().ignore_poison()
     }
 
-    /// That of every webhook.
+    /// Returns the delivery status of every webhook.
     pub fn status(&self, state: &ClusterState) -> Vec<WebhookStatus> {
         let one =
             |name: &Name| WebhookStatus { name: name.clone(), deliveries: self.lock().get(name).cloned().unwrap_or_default() };
@@ -43,7 +45,7 @@ impl DeliveryTracker {
     }
 }
 
-/// Keeps one worker for each webhook.
+/// Starts the supervisor that runs one worker for each webhook.
 pub fn start(control: &Control) {
     control.scope.component("webhooks", supervise(control.clone()));
 }
@@ -68,13 +70,14 @@ async fn wait_until(control: &Control, condition: impl FnMut(&CachedState) -> bo
     let _ = control.cache.subscribe().wait_for(condition).await;
 }
 
-/// Sends a message that is no event, once.
+/// Sends a test message to a webhook, without retries. The message is not added to the event log.
 pub async fn send_test(control: &Control, name: &Name) -> Result<(), Failure> {
     let (at, noun) = (Timestamp(base::env::now_millis()), ObjectKind::Other(Kind::Webhook));
     send(control, name, &Event { sequence: 0, at, noun, name: name.to_string(), message: "test".to_owned() }, "test").await
 }
 
-/// One attempt. The record is read each time, because a key rotation changes it without a new version.
+/// Makes one delivery attempt. The webhook's record is read each time, because a key rotation changes it without creating a new
+/// version.
 async fn send(control: &Control, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
     let ClusterState { records, cluster, .. } = control.cache.current().state;
     let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {

@@ -1,30 +1,31 @@
-//! What follows a failed delivery. Pure.
+//! The retry policy for failed webhook deliveries. Does no I/O.
 
 use http::StatusCode;
 use std::time::Duration;
 use wire::webhook::Failure;
 
-/// The pause doubles from one second up to this.
+/// The maximum delay between attempts. The delay starts at one second and doubles.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// The longest `Retry-After` that is obeyed.
+/// The maximum delay that a receiver can request with `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
-/// An older event is not tried again.
+/// Events older than this are not retried.
 const MAX_EVENT_AGE: Duration = Duration::from_secs(3 * 86_400);
-/// Attempts for an event that the receiver refuses for its content. It must not hold up the events behind it.
+/// The maximum number of attempts for an event that the receiver rejects because of its content. Such an event must not block
+/// later ones.
 const MAX_REJECTIONS: u32 = 3;
 
-/// What to do next.
+/// The action to take after a failed delivery.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Try again after this pause.
+    /// Retry after this delay.
     Retry(Duration),
-    /// Give up this event.
+    /// Drop this event and continue with the next.
     Drop,
-    /// Send nothing more.
+    /// Stop sending events to this webhook.
     Disable,
 }
 
-/// After so many attempts with an event of this age.
+/// Decides what follows a failed delivery, given the number of attempts so far and the event's age.
 pub fn decide(failure: &Failure, attempts: u32, age: Duration) -> Action {
     match failure.status.as_ref().map(StatusCode::as_u16) {
         Some(410) => Action::Disable,

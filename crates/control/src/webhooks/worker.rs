@@ -1,4 +1,4 @@
-//! The worker of one webhook, from its creation to its deletion.
+//! The worker that delivers events to one webhook, from the webhook's creation to its deletion.
 
 use super::{
     retry::{self, Action},
@@ -18,17 +18,18 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use store::Commit;
 
-/// The cursor is stored after so many events that were not wanted, so that it stays within the log.
+/// The cursor is also stored at this interval of events when the webhook's filter skips them, so that it stays within the
+/// retained log.
 const CHECKPOINT_EVENTS: u64 = 1_000;
 
-/// How far a webhook has come.
+/// A webhook's position in the event log.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Cursor {
-    /// Tells it from an earlier webhook of the same name.
+    /// The webhook's creation time, which distinguishes it from an earlier webhook of the same name.
     created: Timestamp,
-    /// The last event that is dealt with.
+    /// The sequence number of the last event that was delivered, dropped or skipped.
     sequence: u64,
-    /// The version of the webhook that answered 410 Gone.
+    /// The version of the webhook whose receiver responded with 410 Gone. That version gets no more events.
     disabled: Option<u64>,
 }
 
@@ -38,7 +39,7 @@ struct Worker<'a> {
     cursor: Cursor,
 }
 
-/// Sends events until the webhook is deleted, and gives its name back. A change of it ends any pause.
+/// Delivers events until the webhook is deleted, then returns its name. A change to the webhook cuts short any retry delay.
 pub async fn run(control: &Control, name: Name, created: Timestamp) -> Name {
     let own = |cached: &CachedState| {
         cached.state.records.get(Kind::Webhook, &name).filter(|own| own.created == created).map(Arc::clone)
@@ -66,7 +67,7 @@ impl Worker<'_> {
         let stored = self.control.store.get(&self.key()).await.ok().flatten();
         let stored = stored.and_then(|entry| serde_json::from_slice::<Cursor>(&entry.value).ok());
         if let Some(stored) = stored.filter(|stored| stored.created == self.cursor.created) {
-            // A power cut may have taken the latest events, whose numbers are then used again.
+            // A power cut may have lost the latest events, whose sequence numbers are then reused.
             self.cursor = Cursor { sequence: stored.sequence.min(self.cursor.sequence), ..stored };
         }
         self.save().await;
@@ -76,7 +77,8 @@ impl Worker<'_> {
         self.commit(encode(&self.cursor).map(|value| Commit::new().put(self.key(), value))).await;
     }
 
-    /// A cursor that is not stored only repeats events after a restart.
+    /// Commits a change to the cursor. A failure is only logged, because it merely causes events to be sent again after a
+    /// restart.
     async fn commit(&self, commit: api::Result<Commit>) {
         let done = async {
             self.control.store.commit(Commit { guards: vec![self.control.leader.guard()], ..commit? }).await.map_err(store_error)
@@ -90,7 +92,7 @@ impl Worker<'_> {
         change(self.control.webhooks.lock().entry(self.name.clone()).or_default());
     }
 
-    /// Sends to one version of the webhook, for ever.
+    /// Delivers events to one version of the webhook. Never returns; the caller cancels it when the webhook changes.
     async fn deliver_events(&mut self, record: &Record) {
         self.update_stats(|seen| seen.disabled = false);
         while self.cursor.disabled != Some(record.generation) {
@@ -108,7 +110,7 @@ impl Worker<'_> {
                 self.cursor.disabled = Some(record.generation);
                 return self.save().await;
             }
-            // The log has a limit, and may have lost events while the receiver was away.
+            // The event log is bounded, and may have dropped events while the receiver was unavailable.
             self.update_stats(|seen| seen.dropped += event.sequence.saturating_sub(self.cursor.sequence + 1));
             self.cursor.sequence = event.sequence;
             if is_wanted || event.sequence.is_multiple_of(CHECKPOINT_EVENTS) {
@@ -117,7 +119,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Tries until the event is accepted or given up. False: the receiver wants no more.
+    /// Retries an event until it is accepted or dropped. Returns `false` if the receiver wants no more events.
     async fn deliver(&self, event: &Event) -> bool {
         for attempts in 1.. {
             let failure = send(self.control, &self.name, event, "changed").await.err();

@@ -1,12 +1,12 @@
-//! `roost doctor`: what this machine can and cannot do for Roost.
+//! `roost doctor`: checks whether this machine has the kernel features and programs that Roost needs.
 
 use crate::{machine, processes::agent};
 use api::Result;
 
-/// One finding.
+/// The result of one check.
 struct Finding {
     good: bool,
-    /// Without it nothing works.
+    /// Whether Roost cannot work at all if this check fails.
     needed: bool,
     what: &'static str,
     fact: String,
@@ -53,7 +53,7 @@ fn findings() -> Vec<Finding> {
     out
 }
 
-/// Runs it: exit code 1 when something needed is missing.
+/// Runs the checks and prints the results. Returns exit code 1 if a required check fails.
 pub fn run() -> Result<u8> {
     let findings = findings();
     let line = |finding: &Finding| {

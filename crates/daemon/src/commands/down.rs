@@ -1,4 +1,4 @@
-//! `roost down` and `roost leave`: the end of everything of ours on this machine.
+//! `roost down` and `roost leave`: stop Roost and remove its containers, network and files from this machine.
 
 use crate::{
     config, print_progress,
@@ -13,14 +13,14 @@ use nix::{
 use std::{fs, path::Path, process::Command, time::Duration};
 use wire::{client::Client, identity::Identity};
 
-/// How long the daemon may take to end before it is killed.
+/// How long the daemon may take to exit before it is killed.
 const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that a container in the server's own network has to stop.
+/// The grace period for stopping a container that uses the host's network.
 const HOST_NETWORK_GRACE: api::Span = api::Span::seconds(3);
-/// Time between two looks whether it has.
+/// How often to check whether the daemon has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// `roost down`.
+/// Runs `roost down`.
 pub fn run() -> Result<u8> {
     let known = config::load()?.is_some();
     stop_daemon()?;
@@ -33,7 +33,7 @@ pub fn run() -> Result<u8> {
     Ok(0)
 }
 
-/// `roost leave`: tells the cluster first.
+/// Runs `roost leave`: removes this server from the cluster, then does the same as `roost down`.
 pub fn leave(with_volumes: bool) -> Result<u8> {
     let config = config::require()?;
     if config.manager {
@@ -52,7 +52,7 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
         client.send::<(), api::view::ChangeSummary>(http::Method::DELETE, &path, &()).await
     });
     match asked {
-        // Somebody has removed this server before. What is left of Roost is on this machine.
+        // The server has already been removed from the cluster, so only the local clean-up remains.
         Err(error) if error.kind == api::Kind::NotAllowed => {
             print_progress(&format!("the cluster refuses this server: {}", error.message))
         }
@@ -61,7 +61,7 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
     run()
 }
 
-/// The names of this server's volumes, in order. They are read from the disk, so the agent need not run.
+/// Returns the sorted names of this server's volumes. They are read from disk, so the agent need not be running.
 fn volumes() -> Vec<String> {
     let entries = fs::read_dir(config::state_path("agent").join(driver::volume::VOLUMES_DIR)).into_iter().flatten().flatten();
     let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -70,7 +70,7 @@ fn volumes() -> Vec<String> {
     names
 }
 
-/// Ends the daemon and with it manager and agent. Containers live on until [`clear`].
+/// Stops the daemon, and with it the manager and the agent. Containers keep running until [`remove_all`].
 fn stop_daemon() -> Result<()> {
     if Path::new("/run/systemd/system").exists() {
         let _ = Command::new("systemctl").args(["disable", "--now", "--quiet", "roost"]).status();
@@ -90,7 +90,8 @@ fn stop_daemon() -> Result<()> {
     Ok(())
 }
 
-/// Removes containers, network and files. Each part is tried, whatever became of the others; what failed is said.
+/// Removes all containers, network state and files. Every step is attempted even if an earlier one fails, and the error lists all
+/// failures.
 fn remove_all() -> Result<()> {
     let mut problems = Vec::new();
     let mut note = |what: &str, outcome: std::result::Result<(), String>| {
@@ -98,7 +99,8 @@ fn remove_all() -> Result<()> {
             problems.push(format!("{what}: {why}"));
         }
     };
-    // First, because a container that waits for a storage server cannot be killed while it has the mount.
+    // Remove shared storage first, because a container that is blocked on a storage server cannot be killed while it has the
+    // mount.
     let shared = agent::shared();
     for name in shared.present() {
         note(name.as_str(), shared.remove(&name).map_err(|error| error.to_string()));
@@ -107,7 +109,8 @@ fn remove_all() -> Result<()> {
         Ok(runtimes) => {
             for runtime in runtimes {
                 for pod in runtime.observe().unwrap_or_default() {
-                    // Such a program may have changed the server's network: keepalived gives up its floating IP when it is asked to stop.
+                    // Stop host-network containers gracefully, so that they can undo their network changes. For example,
+                    // keepalived releases its floating IP.
                     if pod.pid.is_some_and(is_in_host_network) {
                         let _ = runtime.stop(pod.id, HOST_NETWORK_GRACE);
                     }
@@ -139,7 +142,7 @@ fn is_in_host_network(pid: u32) -> bool {
 }
 
 pub fn remove_dir(dir: &Path) -> std::result::Result<(), String> {
-    // A link leads to another disk. Removing only the link would leave keys and data there.
+    // Follow a symlink, which may point to another disk. Removing only the link would leave keys and data there.
     let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     unmount_below(dir);
     let gone = if is_mount(&real) || dir.is_symlink() { empty_dir(&real) } else { fs::remove_dir_all(&real) };
@@ -149,7 +152,7 @@ pub fn remove_dir(dir: &Path) -> std::result::Result<(), String> {
     }
 }
 
-/// A directory that is itself a mount (in a sandbox) stays, empty.
+/// Removes a directory's contents but keeps the directory, which may be a mount point, as in a sandbox.
 pub fn empty_dir(dir: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -167,7 +170,7 @@ fn is_mount(dir: &Path) -> bool {
     mounts().iter().any(|mount| Path::new(mount) == dir)
 }
 
-/// Nothing of ours is mounted below our directories any more, whatever a crash left; deepest first.
+/// Unmounts everything below `dir`, deepest first, including mounts that a crash has left behind.
 pub fn unmount_below(dir: &Path) {
     let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let mut below: Vec<_> =

@@ -1,4 +1,4 @@
-//! `roost join`: this machine becomes a server of a cluster that there is.
+//! `roost join`: makes this machine a server of an existing cluster.
 
 use crate::{
     Join,
@@ -17,7 +17,7 @@ use wire::{
     join_token::JoinToken,
 };
 
-/// Runs it.
+/// Joins the cluster, starts the daemon and waits until this server is alive.
 pub fn run(request: Join) -> Result<u8> {
     if let Some(config) = config::load()? {
         return Err(Error::conflict(format!("this machine is server {} of a cluster already", config.name))
@@ -40,7 +40,7 @@ pub fn run(request: Join) -> Result<u8> {
     Ok(0)
 }
 
-/// `-` stands for standard input, which keeps the token out of the process list.
+/// Parses the join token. `-` reads it from standard input, which keeps it out of the process list.
 fn read_token(word: &str) -> Result<JoinToken> {
     if word != "-" {
         return word.parse();

@@ -1,4 +1,4 @@
-//! `roost sandbox`: a cluster of several servers on this machine, made of namespaces and of this same binary.
+//! `roost sandbox`: runs a cluster of several servers on this machine, using namespaces and this same binary.
 
 use crate::{SandboxRequest, commands::up::block_on, print_output, print_progress, processes::daemon};
 use api::{
@@ -18,11 +18,11 @@ use std::{
 };
 use wire::client::Client;
 
-/// How long all servers may take to be there.
+/// How long to wait until all servers of a new sandbox are alive.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The sandbox that is meant when none is named.
+/// The name of the sandbox that is used when the user names none.
 const DEFAULT_NAME: &str = "default";
-/// Time between two looks whether they are.
+/// How often to check whether all servers are alive.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn options(sandbox: &str) -> Options {
@@ -37,7 +37,7 @@ fn open(sandbox: &str) -> Result<Sandbox> {
     Sandbox::open(options(sandbox)).map_err(failed)
 }
 
-/// The same, for what breaks or mends a server: the only one there is, when none is named.
+/// Opens the named sandbox. If the name is the default and only one sandbox exists, opens that one instead.
 fn open_or_only(sandbox: &str) -> Result<Sandbox> {
     let mut all = Sandbox::list(Path::new(path::SANDBOX_DIR)).map_err(failed)?;
     match all.len() {
@@ -46,7 +46,7 @@ fn open_or_only(sandbox: &str) -> Result<Sandbox> {
     }
 }
 
-/// Runs a request.
+/// Runs a `roost sandbox` subcommand and returns the exit code.
 pub fn run(request: SandboxRequest) -> Result<u8> {
     match request {
         SandboxRequest::Up { sandbox, servers, network, ipv6 } => up(&sandbox, servers, network, ipv6)?,
@@ -67,7 +67,8 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
     Ok(0)
 }
 
-/// Starts everything; what was begun is taken back when it fails.
+/// Creates a sandbox and starts its cluster. On failure, it removes the sandbox and adds the servers' last log lines to the
+/// error.
 fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
     let started = base::env::instant();
     let sandbox = Sandbox::create(options(name), servers).map_err(failed)?;
@@ -93,7 +94,7 @@ fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> 
     }
 }
 
-/// The last words of every server, for an error that explains itself.
+/// Returns the last log lines of every server, as details for an error.
 fn last_log_lines(sandbox: &Sandbox, servers: u16) -> Vec<String> {
     let mut out = Vec::new();
     for server in (1..=servers).map(|n| format!("s{n}")) {
@@ -169,7 +170,7 @@ async fn wait_until_alive(client: &Client, servers: u16) -> Result<()> {
     }
 }
 
-/// Powers a server on; one that is up, but whose daemon is gone, gets a new daemon.
+/// Powers a server on. If it is already on but its daemon has exited, starts a new daemon.
 fn power_on(sandbox: &Sandbox, server: &str) -> Result<(), SandboxError> {
     let lock = sandbox.server_dir(server).join("lib").join(daemon::LOCK_FILE);
     match sandbox.start(server) {
@@ -207,14 +208,14 @@ fn list(json: bool) -> Result<()> {
     print_output(&table.concat())
 }
 
-/// Becomes the command in the server; returns only when that fails.
+/// Replaces this process with a command that runs on a sandbox server. Returns only if that fails.
 fn enter(sandbox: &str, server: &str, command: Vec<String>) -> Result<u8> {
     let mut argv: Vec<OsString> = command.into_iter().map(OsString::from).collect();
     if argv.is_empty() {
         argv.push(std::env::var_os("SHELL").unwrap_or_else(|| OsString::from("/bin/sh")));
     }
     let mut command = open_or_only(sandbox)?.command(server, &argv).map_err(failed)?;
-    // That path leads nowhere inside, where the server's own socket is the right one.
+    // A socket path of the host does not exist inside the server, where the default socket is the right one.
     if std::env::var_os("ROOST_SOCKET").is_some_and(|socket| std::path::Path::new(&socket).starts_with(api::path::SANDBOX_DIR)) {
         command.env_remove("ROOST_SOCKET");
     }

@@ -1,4 +1,4 @@
-//! `roost up`: this machine becomes a cluster of one server.
+//! `roost up`: creates a cluster with this machine as its only server, and starts the daemon.
 
 use crate::{
     Up,
@@ -27,16 +27,16 @@ use wire::{
     identity::{Authority, Subject},
 };
 
-/// How long a server's certificate is good for.
+/// How long a server's certificate is valid.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
-/// How long the daemon may take to answer.
+/// How long to wait for a newly started daemon to report this server as alive.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time between two looks whether it answers.
+/// How often to check whether the daemon is up.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Sets the VXLAN identifier apart from those people choose by hand, which tend to be small.
+/// The cluster's VXLAN identifier. It is large, to avoid the small numbers that administrators tend to choose.
 const VNI: u32 = 0x52_53;
 
-/// Runs it.
+/// Creates the cluster unless this machine is already a server, then starts the daemon in the foreground or the background.
 pub fn run(request: Up) -> Result<u8> {
     let config = match config::load()? {
         Some(config) => config,
@@ -64,14 +64,14 @@ pub fn run(request: Up) -> Result<u8> {
     Ok(0)
 }
 
-/// Runs one small future to its end.
+/// Runs a future to completion on a new single-threaded runtime.
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Error::failed(format!("no runtime: {error}")))?.block_on(future)
 }
 
-/// Founds the cluster: keys, identity, the store's first commit, and last the file that makes this machine a server. Whatever a
-/// failed or interrupted attempt left is put aside by beginning again from nothing.
+/// Creates a cluster: its certificate authority, this server's identity and the store's first commit. The configuration file,
+/// which makes this machine a server, is written last. Anything left by a failed attempt is overwritten.
 fn create_cluster(request: &Up) -> Result<Config> {
     let name = request.name.clone().map_or_else(machine::host_name, Ok)?;
     let address = request.advertise.unwrap_or_else(machine::own_address);
@@ -99,7 +99,8 @@ fn create_cluster(request: &Up) -> Result<Config> {
     Ok(config)
 }
 
-/// The default range is also the default of many clouds' private networks. Containers would take the addresses of other machines.
+/// Fails if this machine's address is inside the range for containers, which could then take other machines' addresses. Many
+/// clouds' private networks have the same default range.
 fn require_outside_range(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
     if !ipnet::IpNet::V4(range).contains(&address) {
         return Ok(());
@@ -126,7 +127,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
     if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
         return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));
     }
-    // The first subnet stays free, so that server 1 gets x.y.1.0/24: numbers of servers and subnets agree.
+    // Skip the first subnet, so that server 1 gets x.y.1.0/24 and server numbers match subnet numbers.
     let subnets = range.subnets(request.prefix).map_err(|error| Error::usage(error.to_string()))?;
     let subnet =
         subnets.clone().nth(1).or_else(|| subnets.clone().next()).ok_or_else(|| Error::usage("the range has no room"))?;
@@ -159,10 +160,11 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
     Ok((cluster, server))
 }
 
-/// Where `make install` and `server add` put the unit, and where the Debian package does.
+/// The paths of the systemd unit. `make install` and `server add` use the first, and the Debian package uses the second.
 const UNIT_PATHS: [&str; 2] = ["/etc/systemd/system/roost.service", "/usr/lib/systemd/system/roost.service"];
 
-/// Starts the daemon in the background: by systemd where it runs and knows us, else by ourselves.
+/// Starts the daemon in the background: through systemd if it is running and Roost's unit is installed, and otherwise as a
+/// detached process.
 pub fn start_daemon() -> Result<()> {
     if Path::new("/run/systemd/system").exists() && UNIT_PATHS.iter().any(|unit| Path::new(unit).exists()) {
         let status = Command::new("systemctl").args(["enable", "--now", "--quiet", "roost"]).status();
@@ -184,7 +186,7 @@ pub fn start_daemon() -> Result<()> {
     command.spawn().map(drop).map_err(|error| Error::failed(format!("the daemon cannot be started: {error}")))
 }
 
-/// Waits until the control plane answers and this server is there.
+/// Waits until the control plane responds and reports this server as alive.
 pub async fn wait_until_alive(config: &Config) -> Result<ServerView> {
     let client = Client::unix(path::SOCKET);
     let started = base::env::instant();
@@ -198,7 +200,7 @@ pub async fn wait_until_alive(config: &Config) -> Result<ServerView> {
     }
 }
 
-/// What the daemon said last, for an error that explains itself.
+/// Builds the error for a daemon that did not start in time, with the last lines of its logs.
 fn start_timeout_error(cause: Option<Error>) -> Error {
     let mut error = Error::new(Kind::Unreachable, format!("Roost did not come up within {} s", START_TIMEOUT.as_secs()));
     error.details.extend(cause.map(|cause| cause.message));

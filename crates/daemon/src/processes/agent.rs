@@ -1,4 +1,4 @@
-//! `roost agent`: the agent with real drivers, as a process.
+//! The `roost agent` process: assembles the real drivers and runs the agent with them.
 
 use crate::{
     config::{self, Config},
@@ -22,9 +22,10 @@ use std::{
 };
 use wire::identity::Identity;
 
-/// Cgroup that pods lie in.
+/// The parent cgroup of all pods.
 const CGROUP: &str = "roost";
-/// Pods that are started or stopped at once: twice the processors, since half of such work waits for disks.
+/// Returns how many pods may be started or stopped concurrently: twice the number of processors, because half of that work waits
+/// for disks.
 fn parallel() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get) * 2
 }
@@ -48,10 +49,10 @@ fn unusable(what: &'static str) -> impl Fn(DriverError) -> Error {
     move |error| Error::new(Kind::Failed, format!("{what} cannot be used")).detail(error.message)
 }
 
-/// Cgroup that commands of builds lie in.
+/// The parent cgroup of the commands that image builds run.
 const BUILDS_CGROUP: &str = "roost-builds";
 
-/// Commands of builds run apart from the pods that the cluster knows.
+/// Returns the runtime options for build commands, which have their own directories and cgroup, apart from the cluster's pods.
 fn build_options() -> runtime::Options {
     runtime::Options {
         run_dir: config::run_path("builds"),
@@ -62,7 +63,7 @@ fn build_options() -> runtime::Options {
     }
 }
 
-/// Builds images with the parts that the agent has.
+/// Creates the image builder from the agent's image store and build network driver.
 fn builder(
     images: &Arc<image::ContentStore>,
     build_network: Arc<dyn BuildNetworkDriver>,
@@ -83,7 +84,7 @@ fn builder(
     Ok(Arc::new(builder))
 }
 
-/// Both runtimes; the one for system containers only where LXC is installed.
+/// Creates the OCI runtime, and the runtime for system containers if LXC is installed.
 fn create_runtimes(changed: PodChanged) -> Result<Vec<Arc<dyn Runtime>>> {
     let changed: Arc<PodChanged> = Arc::new(changed);
     let callback = |changed: &Arc<PodChanged>| -> PodChanged {
@@ -99,12 +100,12 @@ fn create_runtimes(changed: PodChanged) -> Result<Vec<Arc<dyn Runtime>>> {
     Ok(runtimes)
 }
 
-/// The runtimes by themselves, for cleaning up.
+/// Creates the container runtimes without a change callback, for cleaning up.
 pub fn runtimes() -> Result<Vec<Arc<dyn Runtime>>> {
     create_runtimes(Box::new(|_| {}))
 }
 
-/// The runtime of builds by itself, for cleaning up.
+/// Creates the runtime of image builds on its own, for cleaning up.
 pub fn build_runtime() -> Result<Arc<dyn Runtime>> {
     let start = |error: runtime::Error| unusable("the runtime of builds")(error.into());
     Ok(Arc::new(runtime::Oci::new(build_options(), Box::new(|_| {})).map_err(start)?))
@@ -116,12 +117,12 @@ pub fn remove_cgroups() -> std::result::Result<(), String> {
     removed.into_iter().collect::<runtime::Result<()>>().map_err(|error| error.to_string())
 }
 
-/// The driver of shares and pools.
+/// Creates the driver for shares and storage pools.
 pub fn shared() -> storage::shared::SharedDriver {
     storage::shared::SharedDriver::new(storage::shared::Layout { run: path::RUN_DIR.into(), state: config::state_path("agent") })
 }
 
-/// The network driver.
+/// Creates the network driver.
 pub fn network() -> Result<Arc<dyn Network>> {
     kernel_network().map(|network| network as Arc<dyn Network>)
 }
@@ -137,14 +138,14 @@ fn kernel_network() -> Result<Arc<net::KernelNetwork>> {
     network.map(Arc::new).map_err(|error| unusable("the network")(error.into()))
 }
 
-/// What the cluster is told of this server, with the key that others know it by.
+/// Returns the facts that this server reports to the cluster, including its public WireGuard key.
 fn facts(network: &net::KernelNetwork) -> ServerFacts {
     let key = network.keys().public(WIREGUARD_INTERFACE);
     let wireguard = key.inspect_err(|error| tracing::warn!(%error, "no encrypted networks here")).ok();
     ServerFacts { wireguard, ..machine::facts() }
 }
 
-/// Runs the agent until asked to end.
+/// Runs the agent until it receives SIGTERM or SIGINT.
 pub fn run() -> Result<()> {
     let config = config::require()?;
     let identity = Identity::load(&config::identity_path())?;
@@ -157,7 +158,8 @@ pub fn run() -> Result<()> {
     let outer = Some(PathBuf::from(path::OUTER_NETWORK)).filter(|path| path.exists());
     let images = image::ContentStore::open(image::Options {
         network: outer.clone(),
-        // Of the same build as this process, whatever has been put in its file's place since.
+        // Use `/proc/self/exe`, so that the unpacker is the same build as this process even if the binary has been replaced on
+        // disk.
         ..image::Options::new(config::state_path("images"), vec!["/proc/self/exe".into(), "unpack".into()])
     });
     let images = Arc::new(images.map_err(unusable("the image store"))?);
@@ -168,7 +170,7 @@ pub fn run() -> Result<()> {
     agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("no place in memory for secrets: {error}")))?;
     let options = agent::Options {
         server: config.name.clone(),
-        // On the same machine it is there whatever becomes of the network.
+        // Reach a local manager over loopback, which works whatever happens to the network.
         manager: if config.manager { (Ipv4Addr::LOCALHOST, config.control.port()).into() } else { config.control },
         address: (!config.translated).then_some(config.address),
         follow: Arc::new(|manager| config::save(&Config { control: manager, ..config::require()? })),

@@ -1,4 +1,4 @@
-//! `roost daemon`: supervises the manager and the agent; and what their processes have in common.
+//! The `roost daemon` process, which supervises the manager and the agent. Also has the process set-up that those two share.
 
 use crate::{
     config,
@@ -17,17 +17,18 @@ use nix::{
 use std::{ffi::OsString, fs, future::Future, os::unix::fs::OpenOptionsExt as _, path::Path, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Threads that run a part's tasks. Enough for one machine's work, few for the sake of memory.
+/// The number of Tokio worker threads in each process. It is enough for one machine's work, and low to save memory.
 const WORKER_THREADS: usize = 2;
-/// Stack of each thread: deep enough for the deepest tree that is copied. It is smaller than a huge page, so only what is used takes memory.
+/// The stack size of each thread, enough to copy the deepest directory tree. It is smaller than a huge page, so only the part in
+/// use takes memory.
 const STACK_SIZE: usize = 1536 * 1024;
-/// Threads for blocking work at the most: more than all that may wait on one at a time (pods that are stopped, archives, uploads, images),
-/// so that none of these holds up the others. Each is there only while it is needed.
+/// The maximum number of blocking threads. It exceeds the sum of all limits on blocking work (pod stops, archives, uploads,
+/// images), so that one kind cannot starve another. Threads exist only while they are needed.
 const MAX_BLOCKING_THREADS: usize = 512;
-/// Blocking work that is under way when a part ends has so long; a part that has failed must not live on because of it.
+/// How long a process waits at shutdown for blocking work to finish. Such work must not keep a failed process alive.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs a part until it ends or is asked to by SIGTERM or SIGINT.
+/// Sets up logging and a Tokio runtime, then runs `part` until it returns or the process receives SIGTERM or SIGINT.
 pub fn serve<F, Fut>(name: &'static str, part: F) -> Result<()>
 where
     F: FnOnce(Scope) -> Fut,
@@ -72,7 +73,8 @@ fn start_logging() {
         .try_init();
 }
 
-/// As many files at once as we may: each stream of a person is several, and what is usual (1024) is meant for programs that call select.
+/// Raises the limit on open files to the hard limit. Each client stream uses several descriptors, and the usual 1024 exists only
+/// for programs that call `select`.
 fn raise_open_file_limit() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     if let Err(error) = raised {
@@ -84,11 +86,13 @@ fn describe(error: &Error) -> String {
     if error.details.is_empty() { error.message.clone() } else { format!("{} ({})", error.message, error.details.join("; ")) }
 }
 
-/// The file whose lock says that a daemon runs, and which; in the state directory. It is empty, so that a full disk is not in the way, and
-/// not in `/run`, where others tidy up: without it a second daemon would start beside the first, and `roost down` would not find that.
+/// The daemon's lock file in the state directory. Its lock shows whether a daemon is running, and with which pid.
+///
+/// The file is empty, so that it works on a full disk. It is not in `/run`, which other programs clean: if it were deleted, a
+/// second daemon could start, and `roost down` would miss the first.
 pub const LOCK_FILE: &str = "daemon.lock";
 
-/// Runs the parts this machine needs, and starts again what dies.
+/// Runs the agent and, on a manager, the control plane as child processes, and restarts them when they exit.
 pub fn run() -> Result<()> {
     let config = config::require()?;
     config::create_private_dir(Path::new(path::RUN_DIR))?;
@@ -120,17 +124,18 @@ fn lock() -> Result<fs::File> {
     }
 }
 
-/// A lock of one process for all of a file (`fcntl_locking(2)`): children do not inherit it, and the kernel tells whose it is.
+/// Returns a write lock on a whole file (`fcntl_locking(2)`). Child processes do not inherit this kind of lock, and the kernel
+/// reports its owner's pid.
 fn whole_file_lock() -> libc::flock {
     libc::flock { l_type: libc::F_WRLCK as i16, l_whence: libc::SEEK_SET as i16, l_start: 0, l_len: 0, l_pid: 0 }
 }
 
-/// The process id of the daemon that runs here, if one does.
+/// Returns the pid of the daemon on this machine, if one is running.
 pub fn running_pid() -> Option<i32> {
     lock_owner(&config::state_path(LOCK_FILE))
 }
 
-/// The process id of the daemon that holds this lock, if one does.
+/// Returns the pid of the daemon that holds this lock file, if any.
 pub fn lock_owner(lock: &Path) -> Option<i32> {
     let file = fs::File::open(lock).ok()?;
     let mut found = whole_file_lock();

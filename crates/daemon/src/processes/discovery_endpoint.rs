@@ -1,4 +1,5 @@
-//! `roost endpoint-serve`: an endpoint of service discovery as a process, in a container of ours. It reaches the manager by a socket.
+//! The `roost endpoint-serve` process: a Consul-compatible service discovery endpoint that runs in a container managed by Roost.
+//! It reaches the manager through a Unix socket.
 
 use crate::processes::daemon;
 use api::{Error, Result, path};
@@ -18,7 +19,7 @@ use std::{
 };
 use wire::client::Client;
 
-/// The manager, through a socket.
+/// The endpoint's upstream: a client for the manager's Unix socket.
 struct Manager(Client);
 
 impl Upstream for Manager {
@@ -33,7 +34,7 @@ impl Upstream for Manager {
     }
 }
 
-/// What the command line says.
+/// The parsed command line of `endpoint-serve`.
 struct Flags {
     options: Options,
     upstream: PathBuf,
@@ -57,7 +58,8 @@ impl Default for Flags {
 }
 
 impl Flags {
-    /// Reads `--name value` pairs. Nobody types them, so a wrong one is an error of ours, and is said all the same.
+    /// Parses `--name value` pairs. Roost generates these arguments, so an invalid one is a bug in Roost, but it is still
+    /// reported as an error.
     fn parse(words: Vec<OsString>) -> Result<Self> {
         let words: Vec<String> = words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let mut flags = Self::default();
@@ -104,12 +106,12 @@ impl Flags {
     }
 }
 
-/// Values with commas between them.
+/// Parses a comma-separated list.
 fn parse_list<T: std::str::FromStr>(text: &str) -> Option<Vec<T>> {
     text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok()).collect()
 }
 
-/// Serves until asked to end.
+/// Runs the endpoint until the process receives SIGTERM or SIGINT.
 pub fn run(words: Vec<OsString>) -> Result<()> {
     let flags = Flags::parse(words)?;
     daemon::serve("endpoint", |scope: Scope| async move {

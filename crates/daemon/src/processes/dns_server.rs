@@ -1,4 +1,5 @@
-//! The DNS server at the gateway of this server's containers: told names by the agent, moved when the subnet is.
+//! Runs the DNS server on the gateway address of this server's containers. The agent supplies its records, and it is rebound when
+//! the subnet changes.
 
 use api::assignment::{Assignment, NameTable};
 use base::supervise::Scope;
@@ -10,19 +11,19 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Port of DNS (RFC 1035, section 4.2).
+/// The DNS port (RFC 1035, section 4.2).
 const PORT: u16 = 53;
 
 type DnsSettings = Option<(Binding, Arc<NameTable>)>;
 
-/// Where names are answered, and for which addresses.
+/// The address on which the DNS server listens, and the cluster's range of container addresses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Binding {
     gateway: Ipv4Addr,
     range: Ipv4Net,
 }
 
-/// What the agent calls with the assignment whose names are to be answered for.
+/// Starts the DNS task. Returns the callback with which the agent passes it each assignment's names.
 pub fn start(domain: String, scope: &Scope) -> Arc<dyn Fn(&Assignment) + Send + Sync> {
     let (tell, told) = watch::channel::<DnsSettings>(None);
     scope.component("names", serve(domain, told, scope.clone()));

@@ -1,16 +1,16 @@
-//! What manager and agent say of their work: lines on standard error, which is a file on a disk that may be full.
+//! The log writer of the manager and the agent. It writes to standard error, which is a file on a disk that may be full.
 //!
-//! *Invariant:* nobody fails because something could not be said.
+//! *Invariant:* a failed log write never makes a process fail.
 
 use std::{
     io::{self, Write},
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// Lines that the disk did not take since it took one.
+/// The number of log lines that have been dropped since the last successful write.
 static DROPPED_LINES: AtomicU64 = AtomicU64::new(0);
 
-/// A writer for one line, which never fails.
+/// A writer for log lines that never fails. It counts the lines that it cannot write.
 pub struct LogWriter;
 
 impl Write for LogWriter {
@@ -28,7 +28,7 @@ fn write_line(to: &mut impl Write, line: &[u8], dropped: &AtomicU64) {
     let before = dropped.swap(0, Ordering::Relaxed);
     let mut said = Ok(());
     if before > 0 {
-        // Of the line that was cut off a part may be there.
+        // Start with a newline, because part of the last failed line may have been written.
         said = writeln!(to, "\n{before} lines are missing here: the disk took nothing");
     }
     if said.and_then(|()| to.write_all(line)).is_err() {
@@ -40,7 +40,7 @@ fn write_line(to: &mut impl Write, line: &[u8], dropped: &AtomicU64) {
 mod tests {
     use super::*;
 
-    /// A disk with room for so many bytes.
+    /// A fake disk with a capacity in bytes.
     struct Disk(Vec<u8>, usize);
 
     impl Write for Disk {

@@ -1,4 +1,4 @@
-//! `roost manager`: the control plane as a process.
+//! The `roost manager` process, which runs the control plane.
 
 use crate::{config, processes::daemon};
 use api::{Error, Kind, Result, path};
@@ -16,17 +16,17 @@ use wire::{
     identity::{Authority, Identity},
 };
 
-/// Where the cluster's state is.
+/// Returns the path of the store that holds the cluster state.
 pub fn store_file() -> PathBuf {
     config::state_path("store.redb")
 }
 
-/// Where the authority's certificate and key are; only on managers.
+/// Returns the directory of the certificate authority's certificate and key. It exists only on managers.
 pub fn authority_dir() -> PathBuf {
     config::state_path("authority")
 }
 
-/// Keeps the authority, key readable by root only.
+/// Saves the certificate authority, with its key readable only by root.
 pub fn save_authority(authority: &Authority) -> Result<()> {
     let certificate = authority.certificate_pem().to_owned();
     let identity = Identity { certificate: certificate.clone(), key: authority.key_pem(), authority: certificate };
@@ -38,10 +38,11 @@ fn load_authority() -> Result<Authority> {
     Authority::from_pem(&identity.certificate, &identity.key)
 }
 
-/// The agent of this server has its certificate renewed: looked at this often.
+/// How often the manager checks whether the local agent has renewed this server's certificate.
 const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Until this server has another certificate than this one: then the manager has to begin anew.
+/// Waits until this server's certificate differs from `own`. It then returns an error, so that the manager restarts with the new
+/// one.
 async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String> {
     while Identity::load(&config::identity_path()).is_ok_and(|identity| identity.certificate == own) {
         tokio::time::sleep(CERTIFICATE_POLL_INTERVAL).await;
@@ -49,7 +50,7 @@ async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String
     Err("this server has a new certificate, and the manager begins anew with it".to_owned())
 }
 
-/// The keys of secrets. Without a file of its own, the manager takes the agent's copy.
+/// Loads the key ring for secrets. If the manager has no keys of its own, it imports the agent's copy.
 fn load_keys() -> Result<Keys> {
     let keys = Keys::load(&config::state_path("secrets.key"))
         .map_err(|error| error.hint("move the file away, and see: roost secret key show"))?;
@@ -60,7 +61,7 @@ fn load_keys() -> Result<Keys> {
     Ok(keys)
 }
 
-/// Runs the control plane until asked to end.
+/// Runs the control plane until the process receives SIGTERM or SIGINT.
 pub fn run() -> Result<()> {
     let config = config::require()?;
     let options = control::Options {

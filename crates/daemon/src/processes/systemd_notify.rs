@@ -14,13 +14,14 @@ use std::{
     time::Duration,
 };
 
-/// The variables that systemd sets. Child processes must not inherit them, or they could speak for the service.
+/// The variables that systemd sets for notifications. Child processes must not inherit them, or they could send notifications for
+/// the service.
 pub const VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
-/// Pause between probes during start-up.
+/// The delay between probes during start-up.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Time that a process has to answer a probe.
+/// The timeout for one probe of the agent or the manager.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Probes in one watchdog period, so that a single miss restarts nothing.
+/// The number of probes per watchdog period. There are several, so that a single miss does not cause a restart.
 const PROBES_PER_PERIOD: u32 = 4;
 
 /// Starts the thread that reports to systemd, if systemd asks for reports.
@@ -58,7 +59,7 @@ impl Reporter {
         }
     }
 
-    /// The first process that fails its probe.
+    /// Returns the name of the first process that fails its probe.
     fn unresponsive_process(&self) -> Option<&'static str> {
         let parts = [Some(("agent", path::AGENT_PORT)), self.manager.then_some(("manager", path::MANAGER_PORT))];
         parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
@@ -70,7 +71,8 @@ impl Reporter {
     }
 }
 
-/// The kernel accepts connections for a hung process too. Only a process whose event loop runs closes them again.
+/// Checks that the process on a local port is responsive, by waiting for it to close a connection. The kernel accepts connections
+/// even for a hung process, but only a running event loop closes them.
 fn probe(port: u16) -> io::Result<usize> {
     let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PROBE_TIMEOUT)?;
     stream.set_read_timeout(Some(PROBE_TIMEOUT))?;

@@ -1,4 +1,4 @@
-//! Nodes and services: made known, changed, and made known no more.
+//! Registers, updates and deregisters nodes and services.
 
 use super::{put_if_changed, validate_name, validate_node_name};
 use crate::{
@@ -30,7 +30,8 @@ impl State {
         Ok(changes)
     }
 
-    /// A node of the cluster stays as it is: what is registered on it says nothing about it.
+    /// Returns the change that registers a node, if any. A node that is derived from the cluster is never modified by a
+    /// registration.
     fn register_node(&self, node: &Node) -> Result<Option<Change>> {
         validate_node_name(&node.name)?;
         let known = self.nodes.get(&node.name);
@@ -63,7 +64,7 @@ impl State {
         }
     }
 
-    /// Checks of a service that its new registration does not name.
+    /// Returns the changes that remove a service's registered checks that its new registration does not list.
     fn remove_unlisted_checks(&self, service: &Service, named: &[Check]) -> Vec<Change> {
         let there = self.checks_for(&service.node, &service.id);
         let others =
@@ -86,7 +87,7 @@ impl State {
         }
     }
 
-    /// Without a service and its checks; nothing when it is not there.
+    /// Returns the changes that remove a service and its checks. There are none if the service does not exist.
     pub(super) fn remove_service(&self, node: &str, id: &str) -> Vec<Change> {
         if self.services.get(&format!("{node}/{id}")).is_none() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Checks: made known, reported, and what follows when nobody reports or nothing gets better.
+//! Registers health checks, records their results, and handles checks whose TTL expires or that stay critical for too long.
 
 use super::{is_critical, put_if_changed, validate_name};
 use crate::{
@@ -9,11 +9,12 @@ use crate::{
 use api::{Error, Result};
 use std::collections::BTreeSet;
 
-/// Most bytes of what a check says; the rest is cut off.
+/// The maximum length of a check's output in characters. Longer output is truncated.
 const OUTPUT_MAX: usize = 4096;
 
 impl State {
-    /// A check may come together with its service.
+    /// Returns the changes that register a check. `with` is the service in the same registration, which the check may refer to
+    /// before it exists.
     pub(super) fn register_check(&self, check: &Check, with: Option<&Service>, now: u64) -> Result<Vec<Change>> {
         validate_name("check's id", &check.id)?;
         let key = format!("{}/{}", check.node, check.id);
@@ -28,10 +29,10 @@ impl State {
         Ok(put_if_changed(self, Entry::Check(check)).into_iter().chain(changes).collect())
     }
 
-    /// Adds a rewrite of the checks whose service or node these changes modify, which raises their `ModifyIndex`.
+    /// Extends the changes to rewrite the checks whose service or node they modify, which raises those checks' `ModifyIndex`.
     ///
-    /// Traefik watches only the list of service names and the list of checks, and compares each with its last copy. A new address or
-    /// port is in neither list, so the index of a check is the only sign of it.
+    /// Traefik watches only the list of service names and the list of checks, and compares each with its last copy. A new address
+    /// or port appears in neither list, so the index of a check is the only sign of the change.
     pub(super) fn touch_checks(&self, mut changes: Vec<Change>) -> Vec<Change> {
         let mut keys = BTreeSet::new();
         for change in &changes {
@@ -73,7 +74,8 @@ impl State {
         Ok(put_if_changed(self, Entry::Check(check)).into_iter().chain(changes).collect())
     }
 
-    /// When a check that is so now becomes critical by itself, and when its service is withdrawn.
+    /// Returns the changes that set or clear a check's two deadlines: when its TTL expires, and when its service is deregistered
+    /// for being critical too long.
     fn update_deadlines(&self, key: &str, check: &Check, now: u64) -> Vec<Change> {
         let mut changes = Vec::new();
         if check.ttl > 0 {
@@ -93,7 +95,7 @@ impl State {
         changes
     }
 
-    /// A check that nobody reported in time.
+    /// Returns the changes that make a check critical because its TTL has expired without a report.
     pub(super) fn expire_ttl(&self, key: &str, now: u64) -> Vec<Change> {
         let Some(known) = self.checks.get(key).filter(|check| !is_critical(check.status)) else { return Vec::new() };
         let check = Check { status: Status::Critical, output: "TTL expired".to_owned(), ..known.value.clone() };
@@ -102,13 +104,13 @@ impl State {
         [Change::set(Entry::Check(check))].into_iter().chain(changes).collect()
     }
 
-    /// The service of a check that was critical for too long goes.
+    /// Returns the changes that deregister the service of a check that has been critical for too long.
     pub(super) fn deregister_critical_service(&self, key: &str) -> Vec<Change> {
         let critical = self.checks.get(key).filter(|check| is_critical(check.status));
         critical.map(|check| self.remove_service(&check.node, &check.service)).unwrap_or_default()
     }
 
-    /// Without a check, and without what was to happen because of it.
+    /// Returns the changes that remove a check and its pending deadlines.
     pub(super) fn remove_check(&self, key: &str) -> Vec<Change> {
         if self.checks.get(key).is_none() {
             return Vec::new();

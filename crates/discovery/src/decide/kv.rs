@@ -1,4 +1,4 @@
-//! Keys: written, compared, locked, deleted, one at a time or several as one.
+//! Operations on the key-value store: writes, compare-and-set, locks and deletes, alone or in a transaction.
 
 use super::{Decision, validate_name};
 use crate::{
@@ -9,17 +9,17 @@ use crate::{
 use api::{Error, Result};
 use std::sync::Arc;
 
-/// Most bytes of a value as base64: 512 KiB of content, as in Consul.
+/// The maximum length of a base64-encoded value. It allows 512 KiB of content, as in Consul.
 const VALUE_MAX: usize = 512 * 1024 * 4 / 3 + 4;
-/// Most parts of a transaction, as in Consul.
+/// The maximum number of operations in a transaction, as in Consul.
 const MAX_TRANSACTION_OPS: usize = 128;
 
-/// What one thing done to keys comes to.
+/// The effect of one key-value operation.
 struct OpResult {
     changes: Vec<Change>,
-    /// It was not to be.
+    /// The reason why the operation failed, if its condition was not met.
     refused: Option<String>,
-    /// Keys that it read or wrote.
+    /// The keys that the operation read or wrote.
     keys: Vec<String>,
 }
 
@@ -43,7 +43,8 @@ impl State {
         Ok(Decision { changes: step.changes, answer: Answer::Written(step.refused.is_none()) })
     }
 
-    /// All parts, each on what those before it have left, or none.
+    /// Decides an atomic transaction. Each operation sees the effects of the earlier ones, and nothing changes if any of them
+    /// fails.
     pub(super) fn transaction(&self, commands: &[KeyCommand], now: u64) -> Result<Decision> {
         if commands.len() > MAX_TRANSACTION_OPS {
             let count = commands.len();
@@ -105,7 +106,7 @@ impl State {
         self.write(command, held.0, held.1)
     }
 
-    /// Writes a pair, unless it is so already: nobody waits for news that is none.
+    /// Writes a key. Writing an identical entry produces no change, so that blocking queries are not woken.
     fn write(&self, command: &KeyCommand, locks: u64, session: Option<String>) -> Result<OpResult> {
         validate_name("key", &command.key)?;
         if command.value.len() > VALUE_MAX {

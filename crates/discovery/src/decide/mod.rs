@@ -1,4 +1,4 @@
-//! What a command comes to: changes and an answer, or a sentence that says why not. Nothing is changed here.
+//! Turns a discovery command into a list of changes and a result, or rejects it with an error. Nothing here modifies the state.
 
 mod catalog;
 mod checks;
@@ -13,17 +13,17 @@ use crate::{
 use api::{Error, Result};
 use std::collections::BTreeMap;
 
-/// Most bytes in the name of anything, so that its key fits into the store.
+/// The maximum length of a name in bytes, so that its key fits into the store.
 const NAME_MAX: usize = 400;
-/// Events that are remembered.
+/// The maximum number of user events that are retained.
 const EVENTS_MAX: usize = 256;
 
-/// What a command comes to.
+/// The changes that a command causes, and its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// To be applied in this order, all with one index. None: all is so already, or was not to be.
+    /// The changes, to be applied in this order under one index. The list is empty if the command has no effect.
     pub changes: Vec<Change>,
-    /// For who asked.
+    /// The result to return to the client.
     pub answer: Answer,
 }
 
@@ -34,7 +34,7 @@ impl Decision {
 }
 
 impl State {
-    /// Decides a command on this state. `now` is the cluster's time in milliseconds.
+    /// Computes the changes and the result of a command, without applying them. `now` is the cluster's time in milliseconds.
     pub fn decide(&self, command: &Command, now: u64) -> Result<Decision> {
         let decision = match command {
             Command::Register(wish) => self.register(wish, now).map(|changes| Decision::done(self.touch_checks(changes))),
@@ -50,7 +50,8 @@ impl State {
         Ok(Decision { changes: self.with_session_invalidation(decision.changes, now), answer: decision.answer })
     }
 
-    /// What happens by itself at this time: reports that did not come, sessions that nobody renewed, locks that may be taken again.
+    /// Returns the changes for all deadlines that have passed at `now`: TTL checks without a report, checks that stayed critical
+    /// too long, sessions that were not renewed, and lock delays that have ended.
     pub fn expire_deadlines(&self, now: u64) -> Vec<Change> {
         let due = self.deadlines.iter().filter(|(_, at)| at.value <= now);
         let changes = due.flat_map(|(name, _)| {
@@ -66,7 +67,8 @@ impl State {
         self.with_session_invalidation(changes.collect(), now)
     }
 
-    /// After a time in which nobody could report or renew, all are given their whole time again.
+    /// Returns the changes that restart the full TTL of every check and session. This is for use after an outage during which
+    /// clients could not report or renew.
     pub fn extend_deadlines(&self, now: u64) -> Vec<Change> {
         let whole = |name: &str| match name.split_once('/')? {
             ("ttl", check) => self.checks.get(check).map(|check| check.ttl),
@@ -80,7 +82,7 @@ impl State {
         late.collect()
     }
 
-    /// What has to change so that the cluster's own entries are these and no others.
+    /// Returns the changes that make `entries` the exact set of entries derived from the cluster's servers and containers.
     pub fn derive(&self, entries: Vec<Entry>, now: u64) -> Vec<Change> {
         let wanted: BTreeMap<String, Entry> =
             entries.into_iter().filter_map(|entry| Some((entry.key()?, mark_derived(entry)))).collect();
@@ -88,21 +90,21 @@ impl State {
         let mut changes: Vec<_> = gone.collect();
         let is_other = |key: &str, entry: &Entry| self.entry(key).and_then(|there| there.entry).as_ref() != Some(entry);
         let fresh = wanted.into_iter().filter(|(key, entry)| is_other(key, entry));
-        // Nodes before what is on them.
+        // Put nodes before the services and checks that are on them.
         let (nodes, rest): (Vec<_>, Vec<_>) = fresh.partition(|(key, _)| key.starts_with("node/"));
         changes.extend(nodes.into_iter().chain(rest).map(|(key, entry)| Change::put(key, entry)));
         self.end_invalid_sessions(self.touch_checks(changes), now, |_| true)
     }
 
-    /// Adds the end of the sessions whose node or check these changes remove or make critical.
+    /// Extends the changes to destroy the sessions whose node or check they remove or make critical.
     ///
     /// Derived nodes and checks are not stored, so they are absent after a restart of the manager. Sessions that depend on them
-    /// keep their locks until [`Self::derive`] has said whether they still exist.
+    /// keep their locks until [`Self::derive`] has established whether they still exist.
     fn with_session_invalidation(&self, changes: Vec<Change>, now: u64) -> Vec<Change> {
         self.end_invalid_sessions(changes, now, |session| self.is_session_valid(session))
     }
 
-    /// Adds the end of each candidate session that has no node or a critical check after these changes.
+    /// Extends the changes to destroy each candidate session that, after them, has no node or has a critical check.
     fn end_invalid_sessions(&self, mut changes: Vec<Change>, now: u64, is_candidate: impl Fn(&Session) -> bool) -> Vec<Change> {
         let concerns = |change: &Change| change.key.starts_with("node/") || change.key.starts_with("check/");
         if self.sessions.is_empty() || !changes.iter().any(concerns) {
@@ -124,7 +126,7 @@ impl State {
     }
 }
 
-/// As an entry of the cluster's own.
+/// Marks a node, service or check as derived from the cluster rather than registered by a client.
 fn mark_derived(mut entry: Entry) -> Entry {
     match &mut entry {
         Entry::Node(node) => node.origin = Origin::Cluster,
@@ -135,7 +137,7 @@ fn mark_derived(mut entry: Entry) -> Entry {
     entry
 }
 
-/// A change, unless all is so already.
+/// Returns the change that stores the entry, or `None` if the state already has an equal one.
 fn put_if_changed(state: &State, entry: Entry) -> Option<Change> {
     let key = entry.key()?;
     let same = state.entry(&key).and_then(|there| there.entry).as_ref() == Some(&entry);
@@ -152,7 +154,7 @@ fn validate_name(what: &str, name: &str) -> Result<()> {
     Err(Error::usage(format!("the name of the {what} {wrong}")))
 }
 
-/// The name of a node is the beginning of keys.
+/// Validates a node name. It must not contain a slash, because it is the first segment of service and check keys.
 fn validate_node_name(name: &str) -> Result<()> {
     validate_name("node", name)?;
     if name.contains('/') {

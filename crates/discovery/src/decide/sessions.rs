@@ -1,4 +1,4 @@
-//! Sessions: begun, renewed, and what becomes of their keys when they end.
+//! Creates, renews and destroys sessions, and releases or deletes the keys that an ended session had locked.
 
 use super::{is_critical, validate_name};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 use api::{Error, Result};
 
-/// The check that says in Consul whether a node lives. A node that has none of this name lives as long as it is known.
+/// The id of Consul's node liveness check. A node without a check of this id counts as alive for as long as it is registered.
 const SERF_HEALTH_CHECK: &str = "serfHealth";
 
 impl State {
@@ -39,12 +39,13 @@ impl State {
         }
     }
 
-    /// Whether nothing has happened that ends it.
+    /// Whether a session may continue: its node exists, and none of its checks is missing or critical.
     pub(super) fn is_session_valid(&self, session: &Session) -> bool {
         self.nodes.get(&session.node).is_some() && session.checks.iter().all(|check| self.is_check_healthy(&session.node, check))
     }
 
-    /// Without a session. Its keys rest for a while, so that who held them has the time to notice.
+    /// Returns the changes that destroy a session. Its keys cannot be locked again during the lock delay, so that the previous
+    /// holder has time to notice.
     pub(super) fn end_session(&self, id: &str, now: u64) -> Vec<Change> {
         let Some(session) = self.sessions.get(id) else { return Vec::new() };
         let mut changes = vec![Change::delete(format!("session/{id}"))];

@@ -1,10 +1,10 @@
-//! Decisions one by one, and laws of keys and locks under whatever is asked.
+//! Unit tests of discovery commands, and a property test of keys and locks under random commands.
 
 use crate::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A state that is told everything as the manager would.
+/// A discovery state with a clock, which decides and applies commands as the manager does.
 #[derive(Default)]
 struct World {
     state: State,
@@ -216,7 +216,7 @@ fn a_session_expires_twice_its_ttl_after_its_creation_or_a_restart_of_the_manage
 fn a_session_on_a_server_survives_until_the_restarted_manager_knows_its_servers() {
     for (server, survives) in [("s1", true), ("s2", false)] {
         let mut world = world();
-        // The store has the session, and not its derived node.
+        // After a restart the store has the session, but not its node, because derived nodes are not stored.
         let session = Session { id: "a".to_owned(), node: "s1".to_owned(), ..Session::default() };
         world.apply(vec![Change::set(Entry::Session(session))]);
         report(&mut world, Status::Passing);
@@ -241,7 +241,7 @@ fn a_transaction_is_done_whole_or_not_at_all() {
     assert_eq!(world.value("a"), Some("1"));
 }
 
-/// Anything that clients ask of three keys, with two sessions that come and go.
+/// Generates a random command on three keys and two sessions, which may also be created, renewed and destroyed.
 fn any_command() -> impl Strategy<Value = Command> {
     let verb = prop::sample::select(vec![
         Verb::Set,
@@ -281,18 +281,18 @@ proptest! {
                     Verb::DeleteTree => model.retain(|key, _| !key.starts_with(&wish.key)),
                     _ => drop(model.insert(wish.key.clone(), wish.value.clone())),
                 }
-                // Nobody gets a lock that another holds.
+                // A session never acquires a lock that another session holds.
                 if wish.verb == Verb::Lock {
                     prop_assert!(holders.get(&wish.key).is_none_or(|holder| *holder == wish.session));
                 }
             }
             let there: BTreeMap<_, _> = world.state.pairs.iter().map(|(key, row)| (key.clone(), row.value.value.clone())).collect();
             prop_assert_eq!(&there, &model);
-            // Whoever holds a key is a session that lives.
+            // Every locked key is held by a session that exists.
             prop_assert!(world.state.pairs.iter().filter_map(|(_, row)| row.session.as_ref()).all(|id| world.state.sessions.get(id).is_some()));
             prop_assert!(world.state.index() >= before.index());
         }
-        // A replica that is told the whole state has the same, with the same indexes.
+        // A replica that receives the full state has the same entries, with the same indexes.
         let whole: Vec<_> = world.state.keys().filter_map(|key| world.state.entry(&key)).collect();
         let mut replica = State::default();
         replica.apply(world.state.index(), &whole);

@@ -1,7 +1,8 @@
-//! Filters of lists: `Service.Port == 80 and "v1" in Tags`, tried on each element as it would be sent.
+//! Consul's filter expressions, such as `Service.Port == 80 and "v1" in Tags`. A filter is evaluated against the JSON form of
+//! each element of a list.
 //!
-//! Known are `==`, `!=`, `in`, `not in`, `contains`, `not contains`, `matches`, `not matches`, `is empty`, `is not empty`,
-//! joined by `and`, `or`, `not` and parentheses.
+//! The supported operators are `==`, `!=`, `in`, `not in`, `contains`, `not contains`, `matches`, `not matches`, `is empty` and
+//! `is not empty`. They can be combined with `and`, `or`, `not` and parentheses.
 
 mod tokens;
 
@@ -10,31 +11,31 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 use tokens::Token;
 
-/// Most characters of a filter.
+/// The maximum length of a filter expression in bytes.
 const LENGTH_MAX: usize = 4096;
-/// Deepest nesting.
+/// The maximum nesting depth of parentheses and `not` in a filter.
 const DEPTH_MAX: usize = 32;
 /// The operators between a selector and a value.
 const OPERATORS: [&str; 6] = ["==", "!=", "is", "in", "contains", "matches"];
-/// Bytes of one compiled regular expression.
+/// The maximum size of one compiled regular expression in bytes.
 const REGEX_SIZE_MAX: usize = 256 * 1024;
 
-/// A filter that was read.
+/// A parsed filter expression.
 #[derive(Clone, Debug)]
 pub enum Filter {
-    /// All of them hold.
+    /// Matches if all the sub-filters match (`and`).
     All(Vec<Filter>),
-    /// One of them holds.
+    /// Matches if any of the sub-filters matches (`or`).
     Any(Vec<Filter>),
-    /// It does not hold.
+    /// Matches if the sub-filter does not match (`not`).
     Not(Box<Filter>),
-    /// A field passes a test. If the path leads through a list, the field of one element has to.
+    /// Matches if a field passes a test. If the path goes through a list, it is enough for the field of one element to pass.
     Field {
         /// The selector, split into its parts.
         path: Vec<String>,
-        /// The test.
+        /// The test that is applied to the selected field.
         test: Test,
-        /// The field has to fail the test instead.
+        /// Whether the field has to fail the test instead, as with `!=` or `not in`.
         negated: bool,
     },
 }
@@ -42,18 +43,18 @@ pub enum Filter {
 /// A test of one field.
 #[derive(Clone, Debug)]
 pub enum Test {
-    /// It is this value.
+    /// The field equals this value.
     Is(String),
-    /// It has this value as an element, a key, or a part of its text.
+    /// The field contains this value as an array element, an object key or a substring.
     Has(String),
-    /// It is a text that matches.
+    /// The field is a string that matches this regular expression.
     Matches(Regex),
-    /// It is absent or empty.
+    /// The field is absent or empty.
     Empty,
 }
 
 impl Filter {
-    /// Reads a filter.
+    /// Parses a filter expression.
     pub fn parse(text: &str) -> Result<Self> {
         if text.len() > LENGTH_MAX {
             return Err(Error::usage(format!("the filter has {} characters, and at most {LENGTH_MAX} are read", text.len())));
@@ -66,7 +67,7 @@ impl Filter {
         }
     }
 
-    /// Whether it holds for a value.
+    /// Whether a JSON value matches the filter.
     pub fn matches(&self, value: &Value) -> bool {
         match self {
             Self::All(parts) => parts.iter().all(|part| part.matches(value)),
@@ -76,8 +77,8 @@ impl Filter {
         }
     }
 
-    /// Refuses selectors that `sample` does not have, which would silently select nothing. An empty object in the sample stands
-    /// for a map with free keys.
+    /// Rejects selectors that do not exist in `sample`, because they would silently match nothing. An empty object in the sample
+    /// stands for a map with arbitrary keys.
     pub fn validate(&self, sample: &Value) -> Result<()> {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().try_for_each(|part| part.validate(sample)),
@@ -101,7 +102,7 @@ impl Test {
     }
 }
 
-/// Whether one of the fields at a path passes. A path that leads through a list has a field for each element.
+/// Whether any of the fields at `path` satisfies `passes`. A path that goes through a list selects one field for each element.
 fn any_field(value: Option<&Value>, path: &[String], passes: &dyn Fn(Option<&Value>) -> bool) -> bool {
     match (value, path.split_first()) {
         (Some(Value::Array(elements)), Some(_)) => elements.iter().any(|element| any_field(Some(element), path, passes)),
@@ -165,7 +166,7 @@ impl Parser {
         self.tokens.get(self.position - 1).cloned()
     }
 
-    /// Goes on behind this word, if it is the next.
+    /// Consumes the next token if it is `word`, and returns whether it did.
     fn consume(&mut self, word: &str) -> bool {
         let is = matches!(self.tokens.get(self.position), Some(Token::Plain(next)) if next == word);
         self.position += usize::from(is);
@@ -202,7 +203,7 @@ impl Parser {
         self.parse_comparison()
     }
 
-    /// A path or a value, what is said of them, and the other of the two.
+    /// Parses a comparison: a selector, an operator and a value. With `in`, the value comes first.
     fn parse_comparison(&mut self) -> Result<Filter> {
         let ends = || Error::usage("the filter ends too early");
         let left = self.next().ok_or_else(ends)?;
@@ -225,7 +226,7 @@ impl Parser {
     }
 }
 
-/// Compiles a pattern. Classes such as `\w` cover ASCII, as in Go.
+/// Compiles a regular expression. Classes such as `\w` match only ASCII, as in Go.
 fn regex(pattern: &str) -> Result<Regex> {
     let regex = RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_SIZE_MAX).build();
     regex.map_err(|_| {

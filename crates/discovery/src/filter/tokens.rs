@@ -1,4 +1,4 @@
-//! Splits a filter into words, quoted strings and selectors.
+//! Splits a filter expression into tokens: plain words, quoted strings and selectors.
 
 use api::{Error, Result, error::sanitise_message};
 
@@ -13,7 +13,7 @@ pub enum Token {
 }
 
 impl Token {
-    /// The word as a value.
+    /// Interprets the token as a value.
     pub fn text(self) -> String {
         match self {
             Self::Plain(text) | Self::Quoted(text) => text,
@@ -21,7 +21,7 @@ impl Token {
         }
     }
 
-    /// The word as a selector. A quoted one that begins with a slash is a JSON pointer.
+    /// Interprets the token as a selector. A quoted selector that starts with a slash is a JSON pointer.
     pub fn path(self) -> Vec<String> {
         match self {
             Self::Indexed(path) => path,
@@ -32,7 +32,7 @@ impl Token {
         }
     }
 
-    /// The error for a word that does not belong where it stands.
+    /// Returns the syntax error for this token in a position where it is not allowed.
     pub fn unexpected(self) -> Error {
         Error::usage(sanitise_message(format!("the filter cannot be read at {:?}", self.text())))
     }
@@ -76,7 +76,8 @@ fn unquoted(text: &str) -> Result<(Token, &str)> {
     Ok((Token::Indexed(path), rest))
 }
 
-/// Reads the string at the beginning of a text. Backticks quote raw text, and double quotes allow escapes.
+/// Parses the quoted string at the start of `text`, and returns it with the remaining text. Backticks quote raw text, and double
+/// quotes allow escapes.
 fn quoted(text: &str) -> Result<(String, &str)> {
     let mut chars = text.chars();
     let quote = chars.next().filter(|c| matches!(c, '"' | '`'));

@@ -1,4 +1,5 @@
-//! Instances of one service with all that belongs to them, put together when something changes and not when somebody asks.
+//! The instances of one service, each joined with its node and checks. The join is computed when the state changes, so that
+//! queries need not do it.
 
 use super::{Row, worst_status};
 use crate::entry::{Check, Node, Service, Status};
@@ -7,18 +8,18 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-/// One instance, the node it is on, and what is said of both.
+/// One service instance, joined with its node and the health checks of both.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Instance {
-    /// Where it is.
+    /// The node that the instance runs on.
     pub node: Arc<Row<Node>>,
-    /// What it is.
+    /// The instance's service registration.
     pub service: Arc<Row<Service>>,
-    /// Checks of the node, then those of the service.
+    /// The node's checks, followed by the service instance's own.
     pub checks: Vec<Arc<Row<Check>>>,
-    /// The worst of the checks.
+    /// The worst status among the checks.
     pub status: Status,
-    /// Where it is reached, unless that is a host name.
+    /// The instance's IP address, or `None` if its address is a host name.
     pub ip: Option<IpAddr>,
 }
 
@@ -30,7 +31,7 @@ impl Instance {
         Self { node, service, checks, status, ip }
     }
 
-    /// Where it is reached.
+    /// Returns the instance's address: the service's own, or else the node's.
     pub fn address(&self) -> &str {
         if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
     }
@@ -40,35 +41,35 @@ impl Instance {
 #[derive(Clone, Debug, Default)]
 pub struct ServiceGroup {
     modified: u64,
-    /// By node and id. Most services have a few, for which a tree would take ten times the memory.
+    /// The instances, sorted by node and id. Most services have only a few, for which a tree would take ten times the memory.
     instances: Vec<Arc<Instance>>,
-    /// Those that are led to, made when first asked for.
+    /// The instances that are not critical, computed on first use.
     healthy: OnceLock<Arc<[Arc<Instance>]>>,
 }
 
 impl ServiceGroup {
-    /// The index with which one of them changed last.
+    /// Returns the index at which any instance of the service last changed.
     pub const fn modified(&self) -> u64 {
         self.modified
     }
 
-    /// Whether there is none.
+    /// Whether the service has no instances.
     pub fn is_empty(&self) -> bool {
         self.instances.is_empty()
     }
 
-    /// All of them, by node and id.
+    /// Returns all instances, sorted by node and id.
     pub fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
         self.instances.iter()
     }
 
-    /// Those that names lead to: all that are not critical.
+    /// Returns the instances that DNS names resolve to: all that are not critical.
     pub fn healthy(&self) -> &[Arc<Instance>] {
         let well = || self.instances.iter().filter(|one| one.status != Status::Critical).cloned().collect();
         self.healthy.get_or_init(well)
     }
 
-    /// Where an instance is, or would be.
+    /// Returns the position of an instance in the sorted list, or else the position at which to insert it.
     fn find(&self, service: &Service) -> Result<usize, usize> {
         self.instances.binary_search_by(|one| (&one.service.node, &one.service.id).cmp(&(&service.node, &service.id)))
     }

@@ -1,4 +1,4 @@
-//! Everything that is known at one index: tables by kind, and what follows from them for those who ask often.
+//! The discovery state at one index: a table for each kind of entry, and secondary indexes that make frequent queries fast.
 
 mod group;
 mod table;
@@ -10,41 +10,41 @@ use crate::entry::{Change, Check, Entry, Node, Origin, Pair, Service, Session, S
 use imbl::{HashMap, OrdMap};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Everything that is known. Cheap to clone: what both have is shared.
+/// The complete discovery state. Cloning is cheap, because the copies share their unchanged data.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     index: u64,
-    /// By name.
+    /// The nodes, keyed by name.
     pub nodes: Table<Node>,
-    /// By node and id: `<node>/<id>`.
+    /// The service instances, keyed by `<node>/<id>`.
     pub services: Table<Service>,
-    /// By node and id.
+    /// The health checks, keyed by `<node>/<id>`.
     pub checks: Table<Check>,
-    /// By key.
+    /// The entries of the key-value store.
     pub pairs: Table<Pair>,
-    /// By id.
+    /// The sessions, keyed by id.
     pub sessions: Table<Session>,
-    /// By number, which is as long for each.
+    /// The user events, keyed by their index, which is zero-padded so that they sort in order.
     pub events: Table<UserEvent>,
-    /// By what happens then.
+    /// The pending deadlines, keyed by the timer that expires, such as `session/<id>`.
     pub deadlines: Table<u64>,
-    /// Instances by the service's name in lower case.
+    /// The instances of each service, keyed by the service's name in lower case.
     groups: OrdMap<String, Arc<ServiceGroup>>,
-    /// Checks of each service, or of a node itself, by `<node>/<service>`.
+    /// The keys of each service instance's checks, by `<node>/<service id>`. A node's own checks have an empty service id.
     attached: HashMap<String, NameList>,
-    /// Who has an address: keys of entries.
+    /// The nodes and services that have each address, as `node/<name>` or `service/<name>`.
     addresses: HashMap<String, NameList>,
-    /// Keys that a session holds.
+    /// The keys that each session has locked, by session id.
     held: HashMap<String, NameList>,
-    /// Names of nodes that have capital letters, by what DNS makes of them.
+    /// The node names that contain capital letters, keyed by their lower-case form for DNS lookups.
     folded: HashMap<String, String>,
 }
 
-/// Names in order, mostly one or two: a tree for each would be most of an endpoint's memory. One that came twice has to leave twice, as two
-/// instances of a service at one address do.
+/// A sorted multiset of names. It is a vector because it mostly holds one or two names, and a tree for each would take most of an
+/// endpoint's memory. A name that was inserted twice, as for two instances of a service at one address, must be removed twice.
 type NameList = Vec<Arc<str>>;
 
-/// Instances that a change touches: all of a node, or one.
+/// The service instances that a batch of changes affects, listed individually or by their node.
 #[derive(Default)]
 struct Touched {
     nodes: BTreeSet<String>,
@@ -52,22 +52,22 @@ struct Touched {
 }
 
 impl State {
-    /// An empty state that counts on from here.
+    /// Creates an empty state that starts at this index.
     pub fn with_index(index: u64) -> Self {
         Self { index, ..Self::default() }
     }
 
-    /// Grows with every change.
+    /// Returns the state's index, which grows with every change.
     pub const fn index(&self) -> u64 {
         self.index
     }
 
-    /// Counts on from here, if that is further.
+    /// Raises the state's index to `index`, unless it is already higher.
     pub fn advance(&mut self, index: u64) {
         self.index = self.index.max(index);
     }
 
-    /// Takes in changes that were decided on this very state, or on one that it is a replica of.
+    /// Applies changes at `index`. They must have been decided on this state, or on the state that it replicates.
     pub fn apply(&mut self, index: u64, changes: &[Change]) {
         let mut touched = Touched::default();
         for change in changes {
@@ -94,7 +94,7 @@ impl State {
         }
     }
 
-    /// Takes what followed from the former entry out of everything but its own table.
+    /// Removes an existing entry from the secondary indexes, but not from its own table.
     fn unindex(&mut self, kind: &str, name: &str, index: u64, touched: &mut Touched) {
         match kind {
             "node" => {
@@ -181,7 +181,7 @@ impl State {
         }
     }
 
-    /// Puts an instance together anew.
+    /// Rebuilds a service instance from its current node, service and checks, and stores it in its group.
     fn regroup(&mut self, key: &str, index: u64) {
         let Some(service) = self.services.get(key).cloned() else { return };
         let Some(node) = self.nodes.get(&service.node).cloned() else { return self.ungroup(&service, index) };
@@ -190,39 +190,39 @@ impl State {
         Arc::make_mut(group).put(Instance::new(node, service, checks), index);
     }
 
-    /// Checks of a service of a node; of the node itself, when the service is empty.
+    /// Returns the checks of one service instance on a node, or the node's own checks if `service` is empty.
     pub fn checks_for(&self, node: &str, service: &str) -> Vec<Arc<Row<Check>>> {
         let keys = self.attached.get(&format!("{node}/{service}")).into_iter().flatten();
         keys.filter_map(|key| self.checks.get(key).cloned()).collect()
     }
 
-    /// The node whose name is this in lower case.
+    /// Returns the node whose name, in lower case, is `lower`.
     pub fn node_named(&self, lower: &str) -> Option<&Arc<Row<Node>>> {
         self.nodes.get(lower).or_else(|| self.nodes.get(self.folded.get(lower)?))
     }
 
-    /// Instances of a service, if there are any. Upper and lower case are one.
+    /// Returns the instances of a service, if it has any. The name is matched ignoring case.
     pub fn group(&self, service: &str) -> Option<&Arc<ServiceGroup>> {
         let plain = !service.bytes().any(|byte| byte.is_ascii_uppercase());
         if plain { self.groups.get(service) } else { self.groups.get(&service.to_ascii_lowercase()) }
     }
 
-    /// All services that have instances, by name.
+    /// Returns all services that have instances, ordered by their lower-case name.
     pub fn groups(&self) -> impl Iterator<Item = (&String, &Arc<ServiceGroup>)> {
         self.groups.iter()
     }
 
-    /// Who has an address: `node/<name>` or `service/<name>`.
+    /// Returns a node or service that has this address, as `node/<name>` or `service/<name>`.
     pub fn address_owner(&self, address: &str) -> Option<&str> {
         self.addresses.get(address)?.first().map(|who| &**who)
     }
 
-    /// Keys that a session holds.
+    /// Returns the keys that a session has locked.
     pub fn held_by(&self, session: &str) -> impl Iterator<Item = &str> {
         self.held.get(session).into_iter().flatten().map(|key| &**key)
     }
 
-    /// An entry with its stamp, as a change that makes another state have it too.
+    /// Returns the entry under `key` with its indexes, as a change that copies it into another state.
     pub fn entry(&self, key: &str) -> Option<Change> {
         let (kind, name) = key.split_once('/')?;
         let (entry, stamp) = match kind {
@@ -238,7 +238,7 @@ impl State {
         Some(Change { key: key.to_owned(), entry: Some(entry), stamp: Some(stamp) })
     }
 
-    /// Keys of all entries. Nodes come before what is on them.
+    /// Returns the keys of all entries. Nodes come before their services and checks.
     pub fn keys(&self) -> impl Iterator<Item = String> + '_ {
         let keys = [
             ("node", self.nodes.keys()),
@@ -252,12 +252,12 @@ impl State {
         keys.into_iter().flat_map(|(kind, names)| names.map(move |name| format!("{kind}/{name}")))
     }
 
-    /// Keys of all entries that follow from the cluster's containers.
+    /// Returns the keys of all entries that are derived from the cluster's servers and containers.
     pub fn derived(&self) -> impl Iterator<Item = String> + '_ {
         self.keys().take(self.nodes.len() + self.services.len() + self.checks.len()).filter(|key| self.is_derived(key))
     }
 
-    /// Whether an entry is there because of the cluster's containers, and so is stored nowhere.
+    /// Whether an entry is derived from the cluster's servers and containers, and therefore not stored.
     pub fn is_derived(&self, key: &str) -> bool {
         let Some((kind, name)) = key.split_once('/') else { return false };
         let origin = match kind {
@@ -269,7 +269,8 @@ impl State {
         origin == Some(Origin::Cluster)
     }
 
-    /// A state that was sent whole knows not what went before: whoever waits for news since then has to look.
+    /// Marks every table as modified at the current index. A replica calls this after receiving a full copy, which carries no
+    /// record of deletions, so that blocking queries are answered again.
     pub fn touch_all(&mut self) {
         let index = self.index;
         self.nodes.touch(index);
@@ -308,7 +309,7 @@ fn remove_name(map: &mut HashMap<String, NameList>, key: &str, member: &str) {
     }
 }
 
-/// The worst of several; passing when there is none.
+/// Returns the worst status of the checks, or passing if there are none.
 pub(crate) fn worst_status<'a>(checks: impl IntoIterator<Item = &'a Arc<Row<Check>>>) -> Status {
     checks.into_iter().map(|check| check.status).max().unwrap_or(Status::Passing)
 }

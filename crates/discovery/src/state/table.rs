@@ -1,4 +1,4 @@
-//! Entries of one kind by name, each with its stamp, and when any of them changed last.
+//! A table of discovery entries of one kind. It tracks the indexes of each entry, and the index of the table's last change.
 
 use crate::entry::Stamp;
 use imbl::OrdMap;
@@ -7,12 +7,12 @@ use std::{
     sync::Arc,
 };
 
-/// An entry with its stamp.
+/// An entry together with the indexes at which it was created and last modified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row<T> {
-    /// When it came and changed.
+    /// The indexes at which the entry was created and last modified.
     pub stamp: Stamp,
-    /// What it says.
+    /// The content of the entry.
     pub value: T,
 }
 
@@ -23,7 +23,7 @@ impl<T> Deref for Row<T> {
     }
 }
 
-/// Entries by name.
+/// The entries of one kind, ordered by name.
 #[derive(Clone, Debug)]
 pub struct Table<T> {
     rows: OrdMap<String, Arc<Row<T>>>,
@@ -37,32 +37,32 @@ impl<T> Default for Table<T> {
 }
 
 impl<T> Table<T> {
-    /// One of them.
+    /// Returns the entry with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<Row<T>>> {
         self.rows.get(name)
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether there is none.
+    /// Whether the table has no entries.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// All names, in order.
+    /// Returns the names of all entries, in order.
     pub fn keys(&self) -> Box<dyn Iterator<Item = &String> + '_> {
         Box::new(self.rows.keys())
     }
 
-    /// All of them, in the order of their names.
+    /// Returns all entries, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Arc<Row<T>>)> {
         self.rows.iter()
     }
 
-    /// Those whose names begin so, in order.
+    /// Returns the entries whose names start with `prefix`, in order.
     pub fn with_prefix<'a, 'p>(
         &'a self,
         prefix: &'p str,
@@ -72,17 +72,17 @@ impl<T> Table<T> {
             .take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    /// The index with which one of them came, changed or went last.
+    /// Returns the index at which an entry was last added, modified or removed.
     pub const fn last_modified(&self) -> u64 {
         self.touched
     }
 
-    /// Counts as changed with this index.
+    /// Marks the table as modified at this index.
     pub(super) fn touch(&mut self, index: u64) {
         self.touched = self.touched.max(index);
     }
 
-    /// Sets one. One that is there keeps the index with which it came, unless another is told.
+    /// Inserts or replaces an entry. If `stamp.created` is 0, an existing entry keeps its creation index.
     pub(super) fn put(&mut self, name: &str, value: T, mut stamp: Stamp) {
         if stamp.created == 0 {
             stamp.created = self.rows.get(name).map_or(stamp.modified, |row| row.stamp.created);

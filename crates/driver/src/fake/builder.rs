@@ -1,4 +1,4 @@
-//! A builder of values.
+//! An in-memory fake of the image builder.
 
 use super::Faults;
 use crate::{
@@ -18,10 +18,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each line of the file is a step, and the image is labelled with the file.
+/// A fake builder. It reports each line of the build file as a step, and puts the file's text in a label of the image.
 #[derive(Default)]
 pub struct FakeBuilder {
-    /// Calls, failures, delays: verbs are the trait's.
+    /// The call log and injected faults, keyed by operation name.
     pub faults: Faults,
 }
 

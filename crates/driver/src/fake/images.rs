@@ -1,4 +1,4 @@
-//! A content store of values.
+//! An in-memory fake of the content store.
 
 use super::{Faults, lock};
 use crate::{
@@ -23,10 +23,10 @@ use std::{
     sync::Mutex,
 };
 
-/// Has what it was given. The content of an image is its configuration as JSON.
+/// A fake content store. An image's only blob is its configuration as JSON.
 #[derive(Default)]
 pub struct FakeImages {
-    /// Calls, failures, delays: verbs are the trait's.
+    /// The call log and injected faults, keyed by trait method name.
     pub faults: Faults,
     state: Mutex<BTreeMap<String, LocalImage>>,
     uploads: Mutex<BTreeMap<String, Vec<u8>>>,
@@ -34,12 +34,11 @@ pub struct FakeImages {
 }
 
 impl FakeImages {
-    /// Nothing there.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An image is here.
+    /// Adds an image to the store.
     pub fn add(&self, digest: &str, config: ImageConfig) -> LocalImage {
         let layers = vec![format!("/layers/{}", digest.trim_start_matches("sha256:")).into()];
         let image = LocalImage { digest: digest.to_owned(), config, layers, size: Bytes(1_000), index: None };
@@ -47,7 +46,7 @@ impl FakeImages {
         image
     }
 
-    /// An image from whatever identifies it.
+    /// Adds an image whose digest is a hash of `seed`.
     fn add_hashed(&self, seed: impl Hash, progress: Progress<'_>) -> LocalImage {
         progress(ImageProgress::Working { message: "unpacking".to_owned() });
         let mut hasher = DefaultHasher::new();
@@ -77,7 +76,7 @@ impl Commit for FakeImages {
         Ok(made)
     }
 
-    /// Everything in the writable layer is new.
+    /// Reports every entry of the writable layer as added.
     fn changes(&self, base: &str, upper: &Upper, ours: &[PathBuf]) -> Result<Vec<FileChange>> {
         self.faults.enter("changes", base)?;
         let paths = entry_names(upper)?.into_iter().map(|name| Path::new("/").join(name)).filter(|path| !ours.contains(path));
@@ -85,7 +84,7 @@ impl Commit for FakeImages {
     }
 }
 
-/// Names in a container's writable layer, in order.
+/// Returns the sorted names of the top-level entries in a container's writable layer.
 fn entry_names(upper: &Upper) -> Result<Vec<std::ffi::OsString>> {
     let unreadable = |e: std::io::Error| DriverError::retryable(format!("{}: {e}", upper.path.display()));
     let entries = std::fs::read_dir(&upper.path).map_err(unreadable)?;
@@ -161,7 +160,7 @@ impl Images for FakeImages {
     }
 }
 
-/// Takes any digest for the right one.
+/// Digests are not verified.
 impl Uploads for FakeImages {
     fn begin(&self) -> Result<String, OciError> {
         self.record_call("begin", "")?;
@@ -197,7 +196,7 @@ impl Uploads for FakeImages {
     }
 }
 
-/// Manifests are not looked into: nothing of them runs.
+/// Manifests are not parsed, so none of them is runnable.
 impl Content for FakeImages {
     fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
         self.record_call("hold", media_type)?;
@@ -274,7 +273,7 @@ fn unknown_upload() -> OciError {
     OciError::new(Code::BlobUploadUnknown, "there is no such upload")
 }
 
-/// A file with this content and no name any more.
+/// Returns an unlinked temporary file with the given content.
 fn unlinked_file(content: &[u8]) -> std::io::Result<File> {
     let unique = u64::from_le_bytes(base::env::random_bytes());
     let path = std::env::temp_dir().join(format!("fake-blob-{unique:x}"));

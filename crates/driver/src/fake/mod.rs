@@ -1,7 +1,7 @@
-//! Fakes of every driver that can be told to fail. Used by the agent's tests and by whole-cluster simulations.
+//! Fault-injecting fakes of every driver, used by the agent's tests and by whole-cluster simulations.
 //!
-//! Each keeps its state in memory, as the kernel would keep it, so a new agent over the same fakes finds what the former
-//! one left. Each call is counted, and can be made to fail or take time: [`Faults`].
+//! Each fake keeps in memory the state that the kernel would keep, so a new agent that uses the same fakes finds what the
+//! previous agent left. [`Faults`] records every call and can make it fail or take time.
 
 mod builder;
 mod images;
@@ -21,10 +21,10 @@ use std::{
     time::Duration,
 };
 
-/// Calls kept for looking at.
+/// The maximum number of calls that are recorded.
 const MAX_RECORDED_CALLS: usize = 100_000;
 
-/// What a fake was asked, and what shall go wrong.
+/// Records the calls made to a fake, and injects failures and delays.
 #[derive(Default)]
 pub struct Faults {
     state: Mutex<FaultState>,
@@ -36,7 +36,7 @@ struct FaultState {
     calls: Vec<String>,
     fail: BTreeMap<String, (u32, DriverError)>,
     delay: BTreeMap<String, Duration>,
-    /// How often everything went right again.
+    /// How many times [`Faults::heal`] has been called.
     healings: u32,
 }
 
@@ -46,12 +46,12 @@ impl Faults {
         lock(&self.state).fail.insert(verb.to_owned(), (times, error));
     }
 
-    /// From now on `verb` takes so long, on the caller's thread, or until [`Faults::heal`].
+    /// Makes every call of `verb` block the calling thread for `pause`, or until [`Faults::heal`] is called.
     pub fn delay(&self, verb: &str, pause: Duration) {
         lock(&self.state).delay.insert(verb.to_owned(), pause);
     }
 
-    /// Everything goes right and fast again.
+    /// Clears all injected failures and delays, and wakes delayed calls.
     pub fn heal(&self) {
         let mut state = lock(&self.state);
         state.fail.clear();
@@ -60,17 +60,17 @@ impl Faults {
         self.healed.notify_all();
     }
 
-    /// Every call so far, `verb` or `verb argument`, oldest first.
+    /// Returns all recorded calls as `verb` or `verb argument`, oldest first.
     pub fn calls(&self) -> Vec<String> {
         lock(&self.state).calls.clone()
     }
 
-    /// How many calls began with this.
+    /// Counts the recorded calls that start with `prefix`.
     pub fn count(&self, prefix: &str) -> usize {
         lock(&self.state).calls.iter().filter(|call| call.starts_with(prefix)).count()
     }
 
-    /// A call is made: it is noted, takes its time, and may fail.
+    /// Records a call, then applies any delay and failure that were injected for `verb`.
     pub fn enter(&self, verb: &str, argument: impl std::fmt::Display) -> Result<()> {
         let mut state = lock(&self.state);
         let argument = argument.to_string();

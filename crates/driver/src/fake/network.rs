@@ -1,4 +1,4 @@
-//! A network of values.
+//! In-memory fakes of the network drivers.
 
 use super::{Faults, lock};
 use crate::{DriverError, LinkKeys, Network, Ports, Reach, Result, network::OWN_NAMESPACE};
@@ -19,10 +19,10 @@ use std::{
     sync::Mutex,
 };
 
-/// Remembers what it was made equal to.
+/// A fake network that records the state it was asked to apply.
 #[derive(Default)]
 pub struct FakeNetwork {
-    /// Calls, failures, delays: verbs are the trait's.
+    /// The call log and injected faults, keyed by trait method name.
     pub faults: Faults,
     state: Mutex<State>,
 }
@@ -35,22 +35,21 @@ struct State {
 }
 
 impl FakeNetwork {
-    /// Nothing there.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What it was last made equal to.
+    /// Returns the dataplane that was applied last.
     pub fn dataplane(&self) -> Option<Dataplane> {
         lock(&self.state).dataplane.clone()
     }
 
-    /// Links that are there.
+    /// Returns the existing pod links.
     pub fn links(&self) -> BTreeMap<InstanceId, PodLink> {
         lock(&self.state).pods.clone()
     }
 
-    /// From now on the pod has so many connections.
+    /// Sets the number of connections reported for a pod.
     pub fn set_connections(&self, id: InstanceId, count: u32) {
         lock(&self.state).connections.insert(id, count);
     }
@@ -118,7 +117,7 @@ impl Network for FakeNetwork {
     }
 }
 
-/// A server whose keys cannot be read: everything else has to work there.
+/// Simulates a server whose WireGuard keys cannot be read. Everything else must still work on such a server.
 impl LinkKeys for FakeNetwork {
     fn current(&self) -> Result<PublicKey> {
         Err(DriverError::retryable("this server has no WireGuard key"))
@@ -135,12 +134,12 @@ impl Reach for FakeNetwork {
     }
 }
 
-/// Ports that programs have because a test says so.
+/// A fake of the server's ports. The test decides which are in use.
 #[derive(Default)]
 pub struct FakePorts(Mutex<Vec<HeldPort>>);
 
 impl FakePorts {
-    /// From now on these are in use.
+    /// Sets the ports that are reported as in use.
     pub fn set(&self, held: Vec<HeldPort>) {
         *lock(&self.0) = held;
     }

@@ -1,4 +1,4 @@
-//! Pods of values, with processes that are numbers.
+//! In-memory fakes of the container runtime. No processes are started.
 
 use super::{Faults, lock};
 use crate::{
@@ -23,15 +23,15 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// First pid that is given out: above what a kernel gives (4,194,304), so that nobody real is ever meant.
+/// The first fake pid. It is above the kernel's maximum (4,194,304), so it never refers to a real process.
 const FIRST_PID: u32 = 1 << 30;
 
-/// How a command in a container goes: its exit code and what it says.
+/// Decides the exit code and output of a fake `exec`.
 pub type Script = Box<dyn Fn(InstanceId, &ExecRequest) -> (i32, Vec<u8>) + Send + Sync>;
 
-/// Runs nothing, and says that it does.
+/// A fake runtime that reports pods as running without starting any process.
 pub struct FakeRuntime {
-    /// Calls, failures, delays: verbs are the trait's.
+    /// The call log and injected faults, keyed by trait method name.
     pub faults: Faults,
     kind: ContainerKind,
     state: Mutex<State>,
@@ -47,7 +47,7 @@ struct State {
 }
 
 impl FakeRuntime {
-    /// A runtime of this kind without pods.
+    /// Creates a runtime for containers of the given kind, with no pods.
     pub fn new(kind: ContainerKind) -> Self {
         let state = State {
             pods: BTreeMap::new(),
@@ -60,27 +60,28 @@ impl FakeRuntime {
         Self { faults: Faults::default(), kind, state: Mutex::new(state) }
     }
 
-    /// Who is called when a pod ended. A new agent brings its own.
+    /// Sets the callback that is invoked when a pod exits. Each new agent installs its own.
     pub fn set_changed(&self, changed: PodChanged) {
         lock(&self.state).changed = Some(Arc::new(changed));
     }
 
-    /// How commands go from now on.
+    /// Sets the script that decides the result of later `exec` calls.
     pub fn set_script(&self, script: Script) {
         lock(&self.state).script = Some(Arc::new(script));
     }
 
-    /// It does not work here.
+    /// Marks the runtime as unavailable for the given reason, or as available with `None`.
     pub fn set_unavailable(&self, why: Option<&str>) {
         lock(&self.state).unavailable = why.map(str::to_owned);
     }
 
-    /// From now on every program ends with this code as soon as it is started.
+    /// Makes every pod that is started from now on exit immediately with `code`. `None` turns this off.
     pub fn set_immediate_exit(&self, code: Option<i32>) {
         lock(&self.state).immediate_exit = code;
     }
 
-    /// The pod's program ends, as if by itself. `None`: nobody knows how, as when the machine went down.
+    /// Simulates the pod's program exiting by itself. A `code` of `None` means that the exit code is unknown, as after a machine
+    /// crash.
     pub fn simulate_exit(&self, id: InstanceId, code: Option<i32>) {
         let mut state = lock(&self.state);
         if let Some((_, status)) = state.pods.get_mut(&id) {
@@ -93,12 +94,12 @@ impl FakeRuntime {
         }
     }
 
-    /// Everything that is there.
+    /// Returns all pods with their status.
     pub fn pods(&self) -> BTreeMap<InstanceId, (PodRun, PodStatus)> {
         lock(&self.state).pods.clone()
     }
 
-    /// Main process of a pod that runs.
+    /// Returns the pid of a running pod's main process.
     pub fn pid(&self, id: InstanceId) -> Option<u32> {
         lock(&self.state).pods.get(&id).and_then(|(_, status)| status.pid)
     }
@@ -182,7 +183,7 @@ impl Runtime for FakeRuntime {
     fn signal(&self, id: InstanceId, _container: Option<&Name>, signal: i32) -> Result<()> {
         self.faults.enter("signal", format!("{id} {signal}"))?;
         self.update_status(id, |_| ())?;
-        // SIGINT, SIGKILL and SIGTERM end what does not handle them.
+        // SIGINT, SIGKILL and SIGTERM terminate a process that has no handler.
         if [2, 9, 15].contains(&signal) {
             self.simulate_exit(id, Some(128 + signal));
         }
@@ -250,14 +251,15 @@ impl Adjust for FakeRuntime {
     }
 }
 
-/// Who waits until others are healthy, and who has begun: the only part of an order that is kept here.
+/// Computes each container's initial start state. The fake only models waiting for another container to become healthy.
 fn start_states(pod: &PodRun, started: Timestamp) -> BTreeMap<Name, StartState> {
     let turn = |after: Option<&StartDependency>| after.cloned().map_or(StartState::Begun(started), StartState::After);
     let healthy = |after: &&StartDependency| after.is == Condition::Healthy;
     pod.containers.iter().map(|container| (container.name.clone(), turn(container.after.iter().find(healthy)))).collect()
 }
 
-/// A command that has said everything, and has ended; with an input, a thread says it back until it is closed.
+/// Returns a handle for a command that has already written `output` and exited. With `input`, a thread first echoes standard
+/// input until it is closed.
 fn fake_exec_handle(code: i32, output: &[u8], input: bool) -> std::io::Result<ExecHandle> {
     let (out, mut output_writer) = std::io::pipe()?;
     let (control, mut exit_writer) = UnixStream::pair()?;
@@ -277,27 +279,27 @@ fn fake_exec_handle(code: i32, output: &[u8], input: bool) -> std::io::Result<Ex
     Ok(ExecHandle { stdin, stdout: Some(File::from(OwnedFd::from(out))), stderr: None, control })
 }
 
-/// Looks at directories below one that the test made.
+/// A fake [`Inspect`] that uses subdirectories of a directory created by the test.
 pub struct FakeInspect {
-    /// Calls, failures, delays: verbs are the trait's.
+    /// The call log and injected faults, keyed by trait method name.
     pub faults: Faults,
     directory: PathBuf,
     console: Mutex<Option<Console>>,
 }
 
 impl FakeInspect {
-    /// Logs are in `<directory>/<id>/logs`, root file systems in `<directory>/<id>/root`, what was changed, if anything, in
-    /// `<directory>/<id>/upper`.
+    /// Creates the fake. A pod's logs are in `<directory>/<id>/logs`, its root file system in `<directory>/<id>/root`, and its
+    /// writable layer, if any, in `<directory>/<id>/upper`.
     pub fn new(directory: &Path) -> Self {
         Self { faults: Faults::default(), directory: directory.to_owned(), console: Mutex::default() }
     }
 
-    /// Whoever attaches next gets this; without one, programs have no console.
+    /// Sets the console that the next `attach` returns. Without one, `attach` fails.
     pub fn set_console(&self, console: Console) {
         *lock(&self.console) = Some(console);
     }
 
-    /// The container writes this line.
+    /// Appends a line to a container's log.
     pub fn log(&self, id: InstanceId, container: &str, line: &api::stream::LogLine) -> std::io::Result<()> {
         let directory = self.log_directory(id);
         std::fs::create_dir_all(&directory)?;

@@ -1,4 +1,4 @@
-//! The fakes keep the promises of the traits they stand for.
+//! Tests that the fakes obey the contracts of the traits that they implement.
 
 use super::*;
 use crate::{

@@ -1,8 +1,8 @@
-//! An endpoint of service discovery: answers as a Consul agent would, over HTTP and DNS, from a replica of what the manager knows.
+//! A service discovery endpoint. It serves Consul's HTTP API and DNS interface from a replica of the manager's discovery state.
 //!
-//! Reads are answered at once, also while the manager is away. Writes that come at the same time go to the manager together, and are
-//! answered when the replica has them: who has written finds what was written. Any number of endpoints say the same, and lose nothing when
-//! they end.
+//! Reads are answered locally, even while the manager is unreachable. Concurrent writes are sent to the manager in one batch, and
+//! are answered once the replica has applied them, so a client reads its own writes. All endpoints serve the same data, and none
+//! loses anything when it stops.
 
 mod api;
 mod dns_interface;
@@ -25,52 +25,53 @@ use std::{
 };
 use writer::Writer;
 
-/// Where the one true state is.
+/// The connection to the manager, which holds the authoritative discovery state.
 pub trait Upstream: Send + Sync + 'static {
-    /// Decides commands in this order; they are on the disk when it returns.
+    /// Sends commands to the manager, which decides them in order. Their changes are on disk when this returns.
     fn submit(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>>>;
 
-    /// Everything newer than what an endpoint has seen, or everything. It ends when the manager is away.
+    /// Streams the changes since the index `after`, or the full state if those are not available. The stream ends when the
+    /// manager becomes unreachable.
     fn follow(&self, after: u64) -> BoxStream<'static, Result<Batch>>;
 }
 
-/// How an endpoint answers.
+/// The configuration of a discovery endpoint.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where it listens. It need not be there yet.
+    /// The address to listen on. It need not be assigned to an interface yet.
     pub address: IpAddr,
-    /// The node that services are on which are registered with this endpoint's agent API. Endpoints of one name are one agent, whichever
-    /// is asked.
+    /// The node name under which services are registered through this endpoint's agent API. Endpoints with the same node name act
+    /// as one Consul agent.
     pub node: String,
-    /// What Consul calls the cluster, as in `dc1`.
+    /// The Consul datacenter name of the cluster, such as `dc1`.
     pub datacenter: String,
-    /// What names end in, as in `consul`.
+    /// The DNS domain of service names, such as `consul`.
     pub domain: String,
-    /// TCP port of the HTTP API.
+    /// The TCP port of the HTTP API.
     pub http: u16,
-    /// Ports of DNS, UDP and TCP.
+    /// The ports on which DNS is served, over both UDP and TCP.
     pub dns: Vec<u16>,
-    /// Who knows other names.
+    /// The upstream resolvers for names outside the discovery domain.
     pub resolvers: Upstreams,
-    /// Only these clients, and this machine, may ask for other names.
+    /// The client ranges, besides this machine, that may resolve names outside the discovery domain.
     pub clients: Vec<IpNet>,
-    /// A Consul that services are exchanged with.
+    /// An external Consul that services are synchronised with.
     pub external: Option<ExternalConsul>,
 }
 
-/// TCP port of Consul's HTTP API.
+/// The TCP port of Consul's HTTP API.
 pub const HTTP_PORT: u16 = ::api::path::CONSUL_PORT;
-/// Ports of DNS: the usual one, and Consul's own.
+/// The ports that an endpoint serves DNS on: the standard one, and Consul's own.
 pub const DNS_PORTS: [u16; 2] = [53, 8600];
 
-/// What all parts of an endpoint share.
+/// The state that all tasks of an endpoint share.
 struct Endpoint {
     options: Options,
     replica: Arc<Replica>,
     writer: Writer,
 }
 
-/// Answers until the scope ends. Back once it listens.
+/// Starts an endpoint, which runs until `scope` ends. Returns as soon as it is listening.
 pub async fn serve(options: Options, upstream: Arc<dyn Upstream>, scope: &Scope) -> Result<()> {
     let replica = Arc::new(Replica::default());
     scope.component("replica", Arc::clone(&replica).follow(Arc::clone(&upstream)));

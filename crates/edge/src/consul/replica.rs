@@ -1,4 +1,5 @@
-//! A copy of the manager's state that follows it, and answers while the manager is away.
+//! An endpoint's replica of the manager's discovery state. It applies the manager's changes, and keeps serving reads while the
+//! manager is unreachable.
 
 use super::Upstream;
 use base::{backoff::Backoff, sync::IgnorePoison as _};
@@ -17,16 +18,16 @@ use tokio::{
     time::{sleep, timeout_at},
 };
 
-/// Batches that are taken in together.
+/// The maximum number of batches that are applied before the new state is published.
 const MAX_BATCHES_PER_UPDATE: usize = 1024;
-/// Pauses between two tries to reach the manager.
+/// The initial and the maximum delay between attempts to reconnect to the manager.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// The copy.
+/// The local copy of the discovery state.
 pub struct Replica {
     state: RwLock<Arc<State>>,
     index_updates: watch::Sender<u64>,
-    /// When the manager went away, in milliseconds; 0: it is there.
+    /// The monotonic time in milliseconds at which the connection to the manager was lost, or 0 while it is connected.
     disconnected_at: AtomicU64,
 }
 
@@ -41,17 +42,17 @@ impl Default for Replica {
 }
 
 impl Replica {
-    /// What is known now. Its index is 0 as long as nothing was heard.
+    /// Returns the current state. Its index is 0 until the first state has arrived from the manager.
     pub fn current(&self) -> Arc<State> {
         Arc::clone(&self.state.read().ignore_poison())
     }
 
-    /// To be told when it changes.
+    /// Returns a receiver that is notified of the state's index after each update.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.index_updates.subscribe()
     }
 
-    /// Milliseconds since the manager was there; 0 while it is.
+    /// Returns the milliseconds since the connection to the manager was lost, or 0 while it is connected.
     pub fn last_contact_ms(&self) -> u64 {
         match self.disconnected_at.load(Ordering::Relaxed) {
             0 => 0,
@@ -59,7 +60,7 @@ impl Replica {
         }
     }
 
-    /// Waits until it has seen an index; false when it has not in time.
+    /// Waits until the replica has reached `index`. Returns `false` if that has not happened by the deadline `until`.
     pub async fn wait_for_index(&self, index: u64, until: tokio::time::Instant) -> bool {
         let mut moved = self.subscribe();
         timeout_at(until, moved.wait_for(|seen| *seen >= index)).await.is_ok_and(|seen| seen.is_ok())
@@ -71,7 +72,7 @@ impl Replica {
         self.index_updates.send_replace(index);
     }
 
-    /// Follows the manager for ever.
+    /// Applies the manager's changes until shutdown, reconnecting with back-off whenever the stream ends.
     pub async fn follow(self: Arc<Self>, upstream: Arc<dyn Upstream>) -> Result<(), String> {
         let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
         let mut inherited = Vec::new();
@@ -97,13 +98,13 @@ impl Replica {
     }
 }
 
-/// A state that is being brought up to date.
+/// A working copy of the state, to which batches from the manager are applied.
 struct PendingState {
     state: State,
-    /// Not in the middle of a state that comes in parts.
+    /// Whether the state is complete. It is false while a full copy is arriving in several batches.
     is_complete: bool,
-    /// The services of containers as the previous manager reported them. A manager that has just started knows none until its
-    /// servers have reported, and clients would drop every route in that time.
+    /// The entries derived from containers, as the previous manager sent them. They are kept because a newly started manager has
+    /// none until its servers have reported, and clients would drop every route in that time.
     inherited: Vec<Change>,
 }
 

@@ -1,4 +1,4 @@
-//! Writes on their way to the manager: those that come while others are under way go together.
+//! Sends an endpoint's writes to the manager. Writes that arrive while a request is in flight are batched into the next request.
 
 use super::{Replica, Upstream};
 use api::{Error, Result};
@@ -7,36 +7,37 @@ use discovery::{Answer, Command, IndexedAnswer};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 
-/// Writes that may wait. One more has to wait for its place.
+/// The capacity of the write queue. When it is full, further writes wait for space.
 const QUEUE_CAPACITY: usize = 4096;
-/// Commands in one request.
+/// The maximum number of commands in one request to the manager.
 const MAX_BATCH_COMMANDS: usize = 256;
-/// Bytes of values in one request: well below what the manager takes.
+/// The maximum total size of the values in one request, in bytes. It is well below the manager's limit.
 const BYTES_MAX: usize = 2 << 20;
-/// How long a write may take until it is seen here.
+/// The timeout for a write to appear in the local replica, counted from its submission.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A command that waits.
+/// A queued command, with the channel for its result.
 struct QueuedWrite {
     command: Command,
     reply: oneshot::Sender<Result<IndexedAnswer>>,
 }
 
-/// The way to the manager.
+/// The handle through which an endpoint submits writes to the manager.
 pub struct Writer {
     queue: mpsc::Sender<QueuedWrite>,
     replica: Arc<Replica>,
 }
 
 impl Writer {
-    /// Begins to send what is asked for.
+    /// Starts the task that sends queued writes to the manager.
     pub fn start(upstream: Arc<dyn Upstream>, replica: Arc<Replica>, scope: &Scope) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE_CAPACITY);
         scope.component("writes", send(upstream, waiting));
         Self { queue, replica }
     }
 
-    /// Has a command decided. What it did is on the manager's disk, and in the replica, when this returns.
+    /// Sends a command to the manager and returns its result. On success its changes are on the manager's disk and in the local
+    /// replica.
     pub async fn submit(&self, command: Command) -> Result<Answer> {
         let until = base::env::timer() + WRITE_TIMEOUT;
         let (reply, answer) = oneshot::channel();
@@ -83,7 +84,7 @@ async fn send_batch(upstream: &dyn Upstream, batch: Vec<QueuedWrite>) {
     }
 }
 
-/// About how long a command is.
+/// Returns the approximate size of a command in bytes, counting only its values or payload.
 fn size(command: &Command) -> usize {
     match command {
         Command::Key(wish) => wish.value.len(),

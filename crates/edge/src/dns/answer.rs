@@ -1,4 +1,4 @@
-//! From the bytes of a question to the bytes of its answer, or to the decision that others must answer. Pure.
+//! Answers a query from the cluster's zone, or decides that it must be forwarded. It performs no I/O.
 
 use super::{
     question::{Question, Transport, Verdict, error_reply},
@@ -7,7 +7,7 @@ use super::{
 };
 use hickory_proto::op::ResponseCode;
 
-/// Judges one question.
+/// Parses one query, and decides whether to answer, forward or ignore it.
 pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict {
     let question = match Question::parse(bytes) {
         Ok(question) => question,
@@ -25,12 +25,13 @@ pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict 
     }
 }
 
-/// Whether addresses of a name without dots are asked for. What is right for them is nobody's but the cluster's and this network's.
+/// Whether the query asks for the addresses of a single-label name. Such a name can only belong to the cluster or the local
+/// network.
 pub fn is_single_label(question: &Question<'_>) -> bool {
     matches!(question.kind, kind::A | kind::AAAA) && !question.name.is_empty() && !question.name.contains('.')
 }
 
-/// The answer of who knows the domain. Without content: there is no such name.
+/// Builds an authoritative reply. Without `content`, the reply is `NXDOMAIN`.
 fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: Option<&Content<'_>>) -> Vec<u8> {
     let mut reply = match Reply::start(question, transport) {
         Ok(reply) => reply,

@@ -1,4 +1,5 @@
-//! Replies that end in a CNAME. Stub resolvers do not follow one, so the target's addresses are looked up for them.
+//! Completes replies that end in a CNAME to an external name. Stub resolvers do not follow a CNAME, so the target's addresses are
+//! looked up upstream and appended.
 
 use super::{
     forward::Forwarder,
@@ -9,14 +10,15 @@ use hickory_proto::{
     rr::{RData, RecordType},
 };
 
-/// Whether a reply of ours ends in a CNAME whose target others have to look up. The owner of its first answer is a pointer of two
-/// bytes to the question.
+/// Whether a locally built reply ends in a CNAME whose target must be resolved upstream. The fast check assumes that the name of
+/// the first answer is a two-byte pointer to the question.
 pub fn has_external_target(reply: &[u8]) -> bool {
     let begins_with_alias = question_end(reply).and_then(|end| reply.get(end + 2..end + 4)) == Some(&[0, 5]);
     begins_with_alias && Message::from_vec(reply).is_ok_and(|message| next_question(&message).is_some())
 }
 
-/// The reply with what others know of the target; unchanged if they know nothing, or if it would not fit into a datagram.
+/// Appends the upstream resolvers' answers for the CNAME's target to the reply. Returns the reply unchanged if there are none, or
+/// if the result would not fit into a datagram.
 pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> Vec<u8> {
     let completed = async {
         let mut message = Message::from_vec(&reply).ok()?;
@@ -28,7 +30,8 @@ pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> 
     completed.await.unwrap_or(reply)
 }
 
-/// None for a target in the question's own top-level domain: that question would come back here, perhaps for ever.
+/// Builds the query for the addresses of a reply's CNAME target. Returns `None` for a target in the same top-level domain as the
+/// question, because that query would come back here and could loop.
 fn next_question(reply: &Message) -> Option<Vec<u8>> {
     let (asked, RData::CNAME(target)) = (reply.queries.first()?, &reply.answers.last()?.data) else { return None };
     if !matches!(asked.query_type(), RecordType::A | RecordType::AAAA) || asked.name().trim_to(1) == target.0.trim_to(1) {

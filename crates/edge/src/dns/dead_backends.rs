@@ -1,4 +1,5 @@
-//! Removes dead backends from the answers of discovery endpoints, whose catalogue does not change while the manager is down. Pure.
+//! Removes dead backends from the answers of discovery endpoints, whose catalog is not updated while the manager is down. It
+//! performs no I/O.
 
 use hickory_proto::{
     op::Message,
@@ -6,8 +7,8 @@ use hickory_proto::{
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// The reply without the A records of these addresses, and without the SRV records that lead to them. Returns None if nothing
-/// would change or no backend would be left.
+/// Returns the reply without the A records of these addresses, and without the SRV records that point to them. Returns `None` if
+/// nothing would change or no backend would be left.
 pub fn remove(reply: &[u8], addresses: &BTreeSet<Ipv4Addr>) -> Option<Vec<u8>> {
     let mut message = Message::from_vec(reply).ok()?;
     let is_withheld = |record: &Record| matches!(&record.data, RData::A(address) if addresses.contains(&address.0));
@@ -21,7 +22,7 @@ pub fn remove(reply: &[u8], addresses: &BTreeSet<Ipv4Addr>) -> Option<Vec<u8>> {
     if message.answers.len() == before || !has_backend {
         return None;
     }
-    // The library may compress names less than the endpoint did, and the client's size limit still holds.
+    // The DNS library may compress names less than the endpoint did, so check that the reply still fits the client's size limit.
     message
         .to_vec()
         .ok()

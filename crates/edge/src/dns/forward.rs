@@ -1,4 +1,4 @@
-//! Questions that others must answer: passed on as they are to the server's own resolvers, in the order they are listed.
+//! Forwards queries that the cluster cannot answer to the host's upstream resolvers, in the order in which those are listed.
 
 use super::{
     answer::is_single_label,
@@ -24,59 +24,60 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-/// Questions at once that wait for others. One more is answered by "server failure" at once.
+/// The maximum number of forwarded queries in flight. Further ones get `SERVFAIL` immediately.
 const OUTSTANDING_MAX: usize = 512;
-/// How long an answer may take: less than the two seconds after which our containers ask again (resolv.conf(5), `timeout`).
+/// The timeout for a forwarded query. It is less than the two seconds after which Roost's containers retry (`timeout` in
+/// resolv.conf(5)).
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(1800);
-/// The same while all resolvers are silent, as on a network without a way out.
+/// The timeout for a forwarded query while all resolvers are unresponsive, as on a network without internet access.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(200);
-/// A resolver that is silent for so long is not the only one asked any more.
+/// The time to wait for one resolver before also querying the next.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// Resolvers that are asked (resolv.conf(5), `MAXNS`).
+/// The maximum number of upstream resolvers that are used (`MAXNS` in resolv.conf(5)).
 const RESOLVERS_MAX: usize = 3;
-/// Longest file of resolvers that is read, in bytes.
+/// The maximum size of the resolver file in bytes. A larger file is treated as empty.
 const FILE_MAX: u64 = 64 * 1024;
-/// The file is looked at for changes this often at most.
+/// The minimum interval between checks of the resolver file for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// The port of DNS (RFC 1035).
+/// The standard DNS port (RFC 1035).
 const PORT: u16 = 53;
-/// Longest answer taken by UDP.
+/// The maximum size of an upstream answer over UDP, in bytes.
 const ANSWER_MAX: usize = 65_535;
-/// Datagrams that are not the answer (late or forged) before a resolver is given up.
+/// The number of unrelated datagrams, late or forged, after which a query to a resolver fails.
 const STRAY_MAX: usize = 16;
 
-/// Who is asked.
+/// The source of the upstream resolvers' addresses.
 #[derive(Clone, Debug)]
 pub enum Upstreams {
-    /// Those listed in a file like `/etc/resolv.conf`, which is read again when it has changed.
+    /// The resolvers listed in a file such as `/etc/resolv.conf`, which is read again when it changes.
     File(PathBuf),
-    /// These.
+    /// A fixed list of resolver addresses.
     Fixed(Vec<SocketAddr>),
 }
 
-/// Passes questions on.
+/// Forwards DNS queries to upstream resolvers.
 pub struct Forwarder {
     upstreams: Upstreams,
-    /// Our own addresses: never asked, or a question would go in circles.
+    /// This server's own addresses. They are never used as upstreams, because queries would loop.
     own: Vec<SocketAddr>,
-    /// Who answers for some domains instead of the resolvers.
+    /// The domains that are forwarded to their own servers instead of the upstream resolvers.
     domains: RwLock<Vec<Domain>>,
-    /// Addresses that are removed from the answers for those domains.
+    /// The addresses that are removed from the answers for `domains`.
     withheld: RwLock<BTreeSet<Ipv4Addr>>,
     permits: Arc<Semaphore>,
     resolver_cache: Mutex<ResolverCache>,
     health: Mutex<ResolverHealth>,
 }
 
-/// A domain with servers of its own.
+/// A domain whose queries are forwarded to dedicated servers.
 struct Domain {
-    /// As at the end of a question's name: a length before each part, and a zero.
+    /// The domain in DNS wire format: each label preceded by its length, then a zero byte.
     suffix: Vec<u8>,
     servers: Arc<[SocketAddr]>,
 }
 
 impl Domain {
-    /// Whether a question is about it, or about something in it.
+    /// Whether a query asks for this domain or a name below it.
     fn matches(&self, question: &[u8]) -> bool {
         let Some(end) = question_end(question) else { return false };
         let mut name = &question[HEADER_LEN..end - KIND_AND_CLASS];
@@ -87,7 +88,7 @@ impl Domain {
     }
 }
 
-/// What was last read.
+/// The upstream resolvers as they were last loaded, with the data needed to detect a change of their file.
 #[derive(Default)]
 struct ResolverCache {
     last_checked: Option<Instant>,
@@ -96,7 +97,7 @@ struct ResolverCache {
 }
 
 impl Forwarder {
-    /// A forwarder for a server that listens on `own`.
+    /// Creates a forwarder for a DNS server that listens on the addresses `own`.
     pub fn new(upstreams: Upstreams, own: Vec<SocketAddr>) -> Self {
         Self {
             upstreams,
@@ -109,7 +110,7 @@ impl Forwarder {
         }
     }
 
-    /// From now on, questions about these domains are passed on to these addresses.
+    /// Sets the domains whose queries are forwarded to dedicated servers, each with the addresses of those servers.
     pub fn set_domains(&self, domains: &BTreeMap<String, Vec<Ipv4Addr>>) {
         let domain = |(name, servers): (&String, &Vec<Ipv4Addr>)| {
             let mut suffix: Vec<u8> = name.split('.').flat_map(|part| [&[part.len() as u8], part.as_bytes()].concat()).collect();
@@ -133,7 +134,7 @@ impl Forwarder {
         dead_backends::remove(&answer, &withheld).unwrap_or(answer)
     }
 
-    /// Who can answer this question.
+    /// Returns the servers to forward this query to: those of its domain, or else the upstream resolvers.
     fn servers_for(&self, question: &[u8]) -> Arc<[SocketAddr]> {
         let domains = self.domains.read().ignore_poison();
         match domains.iter().find(|domain| domain.matches(question)) {
@@ -142,13 +143,13 @@ impl Forwarder {
         }
     }
 
-    /// Leave to wait for others; None if too many do already.
+    /// Acquires a permit to forward one query. Returns `None` if too many are already in flight.
     pub fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
-    /// The first answer that is one, else "server failure"; "refused" if there is no resolver at all. A name without dots that nobody
-    /// knows does not exist, and so is not asked for again and again.
+    /// Forwards a query and returns the first usable answer. If none arrives, the reply is `SERVFAIL`, or `REFUSED` if there are
+    /// no resolvers. An unanswered single-label name gets `NXDOMAIN` instead, so that the client does not keep retrying it.
     pub async fn forward(&self, question: &[u8], transport: Transport) -> Vec<u8> {
         let resolvers = self.servers_for(question);
         if let Some(answer) = self.query_in_order(&resolvers, question, transport).await {
@@ -162,8 +163,8 @@ impl Forwarder {
         error_reply(question, code)
     }
 
-    /// Asks one resolver after the other: the next when those before it refuse or have been silent for [`HEAD_START`], whose answers
-    /// are taken all the same.
+    /// Queries the resolvers in order. The next one is queried when an earlier one fails or has not answered within
+    /// [`HEAD_START`]. A late answer from an earlier one is still accepted.
     async fn query_in_order(&self, resolvers: &[SocketAddr], question: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let begun = base::env::timer();
         let (order, lost) = self.lock_health().order(resolvers, begun);
@@ -191,7 +192,7 @@ impl Forwarder {
             }
         };
         let now = base::env::timer();
-        // Who was not given the time has not been silent.
+        // Count a timeout only against resolvers that had at least `HEAD_START` to answer.
         let silent = open.into_iter().filter(|(_, since)| !lost && now.saturating_duration_since(*since) >= HEAD_START);
         silent.for_each(|(resolver, _)| self.lock_health().record_timeout(resolver, now));
         found.or(refused)
@@ -201,7 +202,8 @@ impl Forwarder {
         self.health.lock().ignore_poison()
     }
 
-    /// Who is asked now. Looks at the file at most every [`LOOK_EVERY`], reads it if its time or length is another.
+    /// Returns the current upstream resolvers. The file is checked at most once per [`RELOAD_INTERVAL`], and read again if its
+    /// modification time or size has changed.
     fn resolvers(&self) -> Arc<[SocketAddr]> {
         let mut read = self.resolver_cache.lock().ignore_poison();
         let now = base::env::instant();
@@ -229,7 +231,7 @@ impl Forwarder {
     }
 }
 
-/// Whether what is sent to `address` arrives at a socket bound to `own`.
+/// Whether a packet sent to `address` would arrive at a socket that is bound to `own`.
 fn is_same(own: SocketAddr, address: SocketAddr) -> bool {
     own.port() == address.port() && (own.ip() == address.ip() || (own.ip().is_unspecified() && address.ip().is_loopback()))
 }
@@ -239,13 +241,14 @@ fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
     Some((metadata.modified().ok()?, metadata.len()))
 }
 
-/// A file that cannot be read, or is absurdly long, names nobody.
+/// Reads the resolver file. A file that is unreadable or too large is treated as empty.
 fn read_resolver_file(path: &Path) -> String {
     let short = fs::metadata(path).is_ok_and(|metadata| metadata.len() <= FILE_MAX);
     if short { fs::read_to_string(path).unwrap_or_default() } else { String::new() }
 }
 
-/// The `nameserver` lines. A link-local address with its interface (`fe80::1%eth0`) cannot be asked from here and is passed over.
+/// Parses the `nameserver` lines of a resolver file. A link-local address with an interface, such as `fe80::1%eth0`, cannot be
+/// used here and is skipped.
 fn parse(text: &str) -> Vec<SocketAddr> {
     let servers = text.lines().filter_map(|line| {
         let mut words = line.split_ascii_whitespace();
@@ -254,7 +257,7 @@ fn parse(text: &str) -> Vec<SocketAddr> {
     servers.map(|address| SocketAddr::new(address, PORT)).collect()
 }
 
-/// Whether another resolver need not be asked: its code is neither "server failure" (2) nor "refused" (5).
+/// Whether an answer makes it unnecessary to try another resolver: its code is neither `SERVFAIL` (2) nor `REFUSED` (5).
 fn is_final(answer: &[u8]) -> bool {
     answer.get(3).is_some_and(|byte| !matches!(byte & 0x0f, 2 | 5))
 }
@@ -267,7 +270,8 @@ async fn query_resolver(resolver: SocketAddr, question: &[u8], transport: Transp
     (resolver, answer.map(|answer| restore_question(&answer, question)))
 }
 
-/// The answer with the question's id and the question itself, letter by letter: clients may check both.
+/// Rewrites an upstream answer to have the client's query id and its exact question, including case, because clients may check
+/// both.
 fn restore_question(answer: &[u8], question: &[u8]) -> Vec<u8> {
     match (question_end(question), question_end(answer)) {
         (Some(end), Some(_)) => [&question[..2], &answer[2..HEADER_LEN], &question[HEADER_LEN..end], &answer[end..]].concat(),
@@ -275,7 +279,7 @@ fn restore_question(answer: &[u8], question: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Asks from a port of its own with an id of its own, so that answers are hard to forge (RFC 5452).
+/// Sends a query over UDP from a fresh port and with a random id, so that answers are hard to forge (RFC 5452).
 async fn query_udp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let any: IpAddr = if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
@@ -309,7 +313,8 @@ fn with_id(message: &[u8], id: [u8; 2]) -> Vec<u8> {
     message
 }
 
-/// Whether a message answers a question: same id, marked as answer, and, unless it is only a code, the same name asked for.
+/// Whether a message is the response to a query. It must have the same id and the response flag, and the same question unless it
+/// has none.
 fn is_response_to(question: &[u8], answer: &[u8]) -> bool {
     if answer.len() < HEADER_LEN || answer[..2] != question[..2] || answer[2] & 0x80 == 0 {
         return false;

@@ -1,9 +1,10 @@
-//! The DNS server on every server: answers for containers and jobs from a value, and forwards the rest.
+//! The DNS server that runs on every server. It answers for containers and jobs from a name table, and forwards all other
+//! queries.
 //!
-//! `<name>.<domain>` has A records with a time to live of [`TTL`]; a job's addresses are all in the answer, each time beginning
-//! with another. Inside the domain we are the authority: other types are "no data", unknown names do not exist, both with
-//! SOA. Addresses of the cluster's range have PTR records, or do not exist. Everything else goes to the server's own resolvers.
-//! Every reply carries its question.
+//! `<name>.<domain>` has A records with a time to live of [`TTL`]. An answer for a job has all its addresses, in round-robin
+//! order. The server is authoritative for the domain: other record types get an empty answer and unknown names get `NXDOMAIN`,
+//! both with an SOA record. Addresses in the cluster's range have a PTR record or get `NXDOMAIN`. Everything else is forwarded to
+//! the host's own resolvers. Every reply repeats its question.
 
 pub(crate) mod answer;
 pub(crate) mod cname;
@@ -33,58 +34,60 @@ use std::{
 };
 use zone::Zone;
 
-/// Seconds that an answer about the cluster may be kept. An instance leaves the names before its connections are drained and it
-/// is stopped, which takes longer than this; so nobody who keeps to it goes to an address that is gone.
+/// The time to live of answers about the cluster, in seconds. An instance is removed from DNS before it is drained and stopped,
+/// which takes longer than this. A client that respects the TTL therefore never connects to an address that is gone.
 pub const TTL: u32 = 1;
-/// Connections waiting to be accepted, per address.
+/// The listen backlog of each TCP socket.
 const BACKLOG: i32 = 128;
-/// How many ports are tried when any free port will do.
+/// The number of ports to try when binding to port 0, in search of one that is free for both UDP and TCP.
 const PORT_TRIES: usize = 16;
 
-/// How names are served.
+/// The configuration of the DNS server.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where to listen, UDP and TCP each. They need not be there yet. Port 0: any free one, the same for both.
+    /// The addresses to listen on, each over UDP and TCP. They need not be assigned to an interface yet. Port 0 selects a free
+    /// port, the same for both protocols.
     pub addresses: Vec<SocketAddr>,
-    /// What the cluster's names end in, as in `internal`.
+    /// The cluster's DNS domain, such as `internal`.
     pub domain: String,
-    /// The cluster's containers: their addresses are never asked of other resolvers.
+    /// The address range of the cluster's containers. Reverse lookups in it are never forwarded.
     pub range: ipnet::Ipv4Net,
-    /// Who knows the rest.
+    /// The upstream resolvers for all other names.
     pub upstreams: Upstreams,
 }
 
-/// Why names cannot be served.
+/// An error that prevents the DNS server from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Not a domain.
+    /// The configured domain is not a valid DNS name.
     #[error("{domain:?} is not a domain to end names in: {source}")]
     Domain {
-        /// As given.
+        /// The domain as it was configured.
         domain: String,
-        /// Why not.
+        /// The error from parsing the domain.
         source: ProtoError,
     },
-    /// An address cannot be listened on.
+    /// A socket cannot be bound to one of the addresses.
     #[error("cannot serve names at {address}: {source}")]
     Bind {
-        /// Where.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// Why not.
+        /// The error from the operating system.
         source: io::Error,
     },
 }
 
-/// A running DNS server. It ends with the scope it was started in; this is the handle to tell it names.
+/// A handle to a running DNS server, through which its name table is updated. The server stops when the scope that it was started
+/// in ends.
 #[derive(Clone)]
 pub struct DnsServer {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
 }
 
-/// What every request needs.
+/// The state that all of the DNS server's tasks share.
 struct Shared {
-    /// Replaced as a whole; held only for as long as it takes to clone the pointer.
+    /// The current zone. It is replaced as a whole, and the lock is held only to clone or swap the pointer.
     zone: RwLock<Arc<Zone>>,
     forwarder: Forwarder,
 }
@@ -106,7 +109,8 @@ impl Shared {
 }
 
 impl DnsServer {
-    /// Serves names. Until some are set, questions about the cluster are answered by "server failure", which clients ask again.
+    /// Binds the sockets and starts serving. Until a name table is set, queries about the cluster get `SERVFAIL`, which clients
+    /// retry.
     #[allow(clippy::unused_async, reason = "sockets are registered with the runtime, so there has to be one")]
     pub async fn bind(options: Options, scope: &Scope) -> Result<Self, Error> {
         let Options { addresses, domain, range, upstreams } = options;
@@ -122,7 +126,7 @@ impl DnsServer {
         Ok(Self { shared, addresses })
     }
 
-    /// Answers from this table from now on.
+    /// Replaces the name table from which queries are answered.
     pub fn set_names(&self, names: Arc<NameTable>) {
         self.shared.forwarder.set_domains(&names.domains);
         self.shared.forwarder.set_withheld(&names.withheld);
@@ -130,16 +134,18 @@ impl DnsServer {
         *zone = Arc::new(zone.with_names(names));
     }
 
-    /// Where it listens.
+    /// Returns the addresses that the server listens on, with their actual ports.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 }
 
-/// Sockets for UDP and TCP at an address that may appear later (`IP_FREEBIND`, ip(7)).
+/// Binds a UDP socket and a TCP listener to an address, which need not be assigned to an interface yet (`IP_FREEBIND`, see
+/// ip(7)).
 pub(crate) fn bind_sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), Error> {
     let failed = |source: io::Error| Error::Bind { address, source };
-    // The kernel picks a port that is free for UDP, and TCP may be using it. Such ports are held, so that none is picked twice.
+    // For port 0 the kernel picks a port that is free for UDP, but may be in use for TCP. Such sockets are kept open, so that the
+    // same port is not picked again.
     let mut unfit = Vec::new();
     loop {
         let udp = UdpSocket::from(bind_socket(address, SockType::Datagram).map_err(failed)?);
@@ -169,7 +175,7 @@ fn bind_socket(address: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
         setsockopt(&fd, sockopt::Ipv6V6Only, &true)?;
     }
     if kind == SockType::Stream {
-        // Connections of a former process in TIME_WAIT do not keep us from listening.
+        // Allow listening even if connections of a previous process are still in `TIME_WAIT`.
         setsockopt(&fd, sockopt::ReuseAddr, &true)?;
     }
     bind(std::os::fd::AsRawFd::as_raw_fd(&fd), &SockaddrStorage::from(address))?;
@@ -183,7 +189,7 @@ mod tests {
 
     #[test]
     fn any_free_port_is_free_for_both_protocols() {
-        // The thread has a network of its own with eight ports to choose from. TCP uses seven of them.
+        // The thread gets its own network namespace with eight ephemeral ports. TCP listeners occupy seven of them.
         let chosen = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).unwrap();
             std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40007").unwrap();

@@ -1,78 +1,80 @@
-//! What a client asks for, read without copies but for the name: tens of thousands of questions come in a second. Pure.
+//! Parses DNS queries. Only the name is copied, because the server handles tens of thousands of queries per second. It performs
+//! no I/O.
 
 use hickory_proto::{op::ResponseCode, rr::Name};
 use ipnet::IpNet;
 
-/// A DNS header (RFC 1035, 4.1.1).
+/// The size of a DNS header in bytes (RFC 1035, 4.1.1).
 pub const HEADER_LEN: usize = 12;
-/// Longest answer by UDP without EDNS (RFC 1035, 4.2.1).
+/// The maximum size of a UDP reply without EDNS, in bytes (RFC 1035, 4.2.1).
 const MAX_PLAIN_UDP_LEN: u16 = 512;
-/// Longest answer by UDP that is never fragmented on usual networks (DNS flag day 2020), a pod's MTU included.
+/// The largest UDP reply, in bytes, that is not fragmented on common networks (DNS flag day 2020). It also fits a pod's MTU.
 pub const SAFE_UDP_LEN: u16 = 1232;
-/// Longest answer by TCP (RFC 1035, 4.2.2).
+/// The maximum size of a reply over TCP, in bytes (RFC 1035, 4.2.2).
 const MAX_TCP_LEN: u16 = u16::MAX;
-/// Bytes behind a question's name.
+/// The size in bytes of the type and class fields that follow a question's name.
 pub const KIND_AND_CLASS: usize = 4;
-/// Longest name with its lengths (RFC 1035, 2.3.4).
+/// The maximum size of an encoded name in bytes, including its length prefixes (RFC 1035, 2.3.4).
 const NAME_MAX: usize = 255;
-/// The record that says what a client knows of EDNS (RFC 6891).
+/// The type of the OPT record, which carries a client's EDNS parameters (RFC 6891).
 const OPT_TYPE: u16 = 41;
-/// Classes: the internet, and any.
+/// The query classes that are answered: `IN` and `ANY`.
 const CLASSES: [u16; 2] = [1, 255];
 
-/// The record that answers EDNS without options (RFC 6891, 6.1.2): of the root, type 41, [`SAFE_UDP`] as size.
+/// The encoded OPT record, without options, for replies to EDNS queries (RFC 6891, 6.1.2). It has the root name, type 41, and
+/// [`SAFE_UDP_LEN`] as its payload size.
 const EMPTY_OPT_RECORD: [u8; 11] = [0, 0, 41, SAFE_UDP_LEN.to_be_bytes()[0], SAFE_UDP_LEN.to_be_bytes()[1], 0, 0, 0, 0, 0, 0];
 
-/// How a question came.
+/// The transport over which a query arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// One datagram.
+    /// The query arrived in a UDP datagram.
     Udp,
-    /// A stream.
+    /// The query arrived on a TCP connection.
     Tcp,
 }
 
-/// What to do with a question.
+/// The action to take for a DNS query.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Send this.
+    /// Send this reply to the client.
     Reply(Vec<u8>),
-    /// Send this CNAME, with what others know of its target.
+    /// Resolve the target of this reply's CNAME upstream, and send the reply with those records appended.
     Alias(Vec<u8>),
-    /// Ask others.
+    /// Forward the query to the upstream resolvers.
     Forward,
-    /// Not a question: no answer, or two servers could answer each other for ever.
+    /// Send no reply, because the message is not a query. Otherwise two servers could answer each other endlessly.
     Ignore,
 }
 
-/// A question.
+/// A parsed DNS query with exactly one question.
 pub struct Question<'a> {
-    /// As it came.
+    /// The whole message as it was received.
     pub bytes: &'a [u8],
-    /// Where it ends, and what the client says beside it begins.
+    /// The offset in `bytes` at which the question section ends.
     pub end: usize,
-    /// The name in lower case, without the dot at its end.
+    /// The queried name in lower case, without a trailing dot.
     pub name: String,
-    /// The kind of records.
+    /// The record type that is queried.
     pub kind: u16,
     class: u16,
-    /// What the client knows of EDNS.
+    /// The client's EDNS parameters, if it sent an OPT record.
     pub edns: Option<Edns>,
 }
 
-/// What a client knows of EDNS.
+/// The EDNS parameters from a client's OPT record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edns {
-    /// Longest answer that it takes by UDP.
+    /// The largest UDP reply that the client accepts, in bytes.
     size: u16,
-    /// The latest version that it speaks.
+    /// The highest EDNS version that the client supports.
     pub version: u8,
 }
 
 impl<'a> Question<'a> {
-    /// Reads a message that asks for one thing. Anything else is judged already.
+    /// Parses a standard query with exactly one question. For any other message, the error is the verdict on it.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, Verdict> {
-        // The highest bit of the third byte says "answer".
+        // The highest bit of the third byte is the QR flag, which marks a response.
         if bytes.len() < HEADER_LEN || bytes[2] & 0x80 != 0 {
             return Err(Verdict::Ignore);
         }
@@ -90,12 +92,12 @@ impl<'a> Question<'a> {
         (name.len() <= NAME_MAX).then(|| Self { bytes, end, name: decode_name(name), kind, class, edns })
     }
 
-    /// Whether it is about the internet.
+    /// Whether the query's class is `IN` or `ANY`.
     pub fn is_internet_class(&self) -> bool {
         CLASSES.contains(&self.class)
     }
 
-    /// How long an answer may be.
+    /// Returns the maximum size of the reply in bytes, given the transport and the client's EDNS payload size.
     pub fn max_reply_len(&self, transport: Transport) -> u16 {
         match (transport, self.edns) {
             (Transport::Tcp, _) => MAX_TCP_LEN,
@@ -104,14 +106,14 @@ impl<'a> Question<'a> {
         }
     }
 
-    /// The addresses whose name is asked for.
+    /// Returns the address or subnet of a reverse lookup, or `None` if the name is not a valid `.arpa` name.
     pub fn reverse(&self) -> Option<IpNet> {
         let whole = || Name::from_ascii(format!("{}.", self.name)).ok();
         self.name.ends_with(".arpa").then(|| whole()?.parse_arpa_name().ok()).flatten()
     }
 }
 
-/// Labels in lower case with dots between them.
+/// Decodes a name from DNS wire format into lower-case labels separated by dots.
 fn decode_name(mut name: &[u8]) -> String {
     let mut text = String::with_capacity(name.len());
     while let Some((length @ 1.., rest)) = name.split_first() {
@@ -125,7 +127,7 @@ fn decode_name(mut name: &[u8]) -> String {
     text
 }
 
-/// Where a message's only question ends.
+/// Returns the offset at which a message's question ends, or `None` unless the message has exactly one well-formed question.
 pub fn question_end(message: &[u8]) -> Option<usize> {
     let (mut at, one) = (HEADER_LEN, message.get(4..6)? == [0, 1]);
     while let length @ 1..=63 = usize::from(*message.get(at)?) {
@@ -135,7 +137,8 @@ pub fn question_end(message: &[u8]) -> Option<usize> {
     (one && message[at] == 0 && end <= message.len()).then_some(end)
 }
 
-/// What the records behind a question say of EDNS: nothing, or something. None: they are cut off.
+/// Searches the records after the question, starting at offset `at`, for an OPT record. Returns `Some(None)` if there is none,
+/// and `None` if the records are truncated.
 fn parse_edns(message: &[u8], mut at: usize) -> Option<Option<Edns>> {
     let count = |at: usize| u16::from_be_bytes([message[at], message[at + 1]]);
     let mut found = None;
@@ -152,7 +155,7 @@ fn parse_edns(message: &[u8], mut at: usize) -> Option<Option<Edns>> {
     Some(found)
 }
 
-/// Behind a name, which may end with a pointer.
+/// Returns the offset just after the encoded name that starts at `at`. The name may end with a compression pointer.
 fn skip_name(message: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match *message.get(at)? {
@@ -164,8 +167,9 @@ fn skip_name(message: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// A reply with a code and no answer, for questions that cannot be read or answered: id, kind and "recursion desired" are the
-/// question's. So is the question itself, if it can be made out: the C library takes no notice of a reply without it, and waits on.
+/// Builds a reply with an error code and no records, for a query that cannot be parsed or answered. The id, the opcode and the
+/// "recursion desired" flag are copied from the query. The question is copied too if it can be parsed, because the C library
+/// ignores a reply without it and keeps waiting.
 pub fn error_reply(question: &[u8], code: ResponseCode) -> Vec<u8> {
     let mut reply = vec![0; HEADER_LEN];
     reply[..2].copy_from_slice(&question[..2]);

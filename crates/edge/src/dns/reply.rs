@@ -1,4 +1,5 @@
-//! Bytes of a reply, record by record: what was asked is copied, and names of the answer lead back to it. Pure.
+//! Encodes a DNS reply record by record. The question is copied from the query, and answers refer to its name with a compression
+//! pointer. It performs no I/O.
 
 use super::{
     TTL,
@@ -6,68 +7,69 @@ use super::{
 };
 use std::net::IpAddr;
 
-/// Kinds of records (RFC 1035, 3.2.2; RFC 3596; RFC 2782).
+/// The numbers of DNS record types (RFC 1035, 3.2.2; RFC 3596; RFC 2782).
 pub mod kind {
-    /// An address of IPv4.
+    /// The record type for an IPv4 address.
     pub const A: u16 = 1;
-    /// Another name of the same.
+    /// The record type for an alias of another name.
     pub const CNAME: u16 = 5;
-    /// Who speaks for a domain.
+    /// The record type for the start of a zone of authority.
     pub const SOA: u16 = 6;
-    /// The name of an address.
+    /// The record type for the name of an address, used in reverse lookups.
     pub const PTR: u16 = 12;
-    /// An address of IPv6.
+    /// The record type for an IPv6 address.
     pub const AAAA: u16 = 28;
-    /// Where a service is.
+    /// The record type for the host and port of a service.
     pub const SRV: u16 = 33;
-    /// Whatever there is.
+    /// The query type that matches records of all types.
     pub const ANY: u16 = 255;
 }
 
-/// "There is no such name".
+/// The response code for a name that does not exist.
 pub const NXDOMAIN: u8 = 3;
-/// "Nobody here answers that".
+/// The response code for a query that the server declines to answer.
 const REFUSED: u8 = 5;
-/// The record that says what we know of EDNS.
+/// The size in bytes of the OPT record that ends a reply to an EDNS query.
 const OPT_RECORD_LEN: usize = 11;
-/// The name that was asked for, as a pointer to where it stands (RFC 1035, 4.1.4).
+/// A compression pointer to the name in the question, which directly follows the header (RFC 1035, 4.1.4).
 const QUESTION_POINTER: [u8; 2] = [0xc0, HEADER_LEN as u8];
 
-/// Whose record it is.
+/// The owner name of a DNS record, which is the name that the record belongs to.
 pub enum Owner<'a> {
-    /// The name that was asked for.
+    /// The name in the question.
     Question,
-    /// Another.
+    /// A name other than the one in the question.
     Name(&'a str),
 }
 
-/// Where in the reply a record stands.
+/// The section of a DNS reply that a record is added to.
 #[derive(Clone, Copy)]
 pub enum Section {
-    /// What was asked for.
+    /// The records that answer the question.
     Answer,
-    /// Who says that there is nothing.
+    /// The SOA record that accompanies a negative answer.
     Authority,
-    /// What would be asked for next.
+    /// Related records that save the client another query.
     Additional,
 }
 
-/// A reply that is being written.
+/// A DNS reply that is being encoded.
 pub struct Reply {
     bytes: Vec<u8>,
     limit: usize,
     counts: [u16; 3],
-    /// The highest bits of the code, if the client speaks EDNS.
+    /// The upper bits of the extended response code, or `None` if the client did not use EDNS.
     edns: Option<u8>,
 }
 
 impl Reply {
-    /// Begins to answer a question; or the whole answer, if there is nothing to be looked for.
+    /// Starts a reply to a query. If the query's EDNS version or class is not supported, the error is the finished reply to send
+    /// instead.
     pub fn start(question: &Question<'_>, transport: Transport) -> Result<Self, Vec<u8>> {
         let asked = &question.bytes[..question.end];
         let mut bytes = Vec::with_capacity(SAFE_UDP_LEN.into());
         bytes.extend(asked);
-        // An answer by the authority; "recursion desired" as it was asked; recursion is available.
+        // Set the response and authoritative flags, copy "recursion desired" from the query, and set "recursion available".
         bytes[2] = 0x84 | (asked[2] & 0x01);
         bytes[3] = 0x80;
         bytes[6..HEADER_LEN].fill(0);
@@ -78,7 +80,7 @@ impl Reply {
         });
         let mut reply = Self { bytes, limit: room, counts: [0; 3], edns: question.edns.map(|_| 0) };
         match question.edns {
-            // A later version than ours (RFC 6891, 6.1.3).
+            // Only EDNS version 0 is supported, so reply with `BADVERS` (RFC 6891, 6.1.3).
             Some(edns) if edns.version > 0 => reply.edns = Some(1),
             _ if question.is_internet_class() => return Ok(reply),
             _ => reply.set_code(REFUSED),
@@ -86,17 +88,18 @@ impl Reply {
         Err(reply.finish())
     }
 
-    /// Says with a code how it went.
+    /// Sets the reply's response code.
     pub fn set_code(&mut self, code: u8) {
         self.bytes[3] = 0x80 | code;
     }
 
-    /// Whether nothing was answered.
+    /// Whether the answer section has no records.
     pub const fn is_empty(&self) -> bool {
         self.counts[0] == 0
     }
 
-    /// Adds a record that may be kept for [`TTL`] seconds. Answers that do not fit are left out, which the reply says.
+    /// Adds a record with a time to live of [`TTL`] seconds. A record that does not fit is left out, and for the answer section
+    /// that sets the truncation flag.
     pub fn add(&mut self, section: Section, owner: Owner<'_>, kind: u16, data: &[u8]) {
         let begin = self.bytes.len();
         match owner {
@@ -118,7 +121,7 @@ impl Reply {
         }
     }
 
-    /// Adds an address.
+    /// Adds an A or AAAA record, depending on the address family.
     pub fn add_address(&mut self, section: Section, owner: Owner<'_>, address: IpAddr) {
         match address {
             IpAddr::V4(address) => self.add(section, owner, kind::A, &address.octets()),
@@ -126,12 +129,12 @@ impl Reply {
         }
     }
 
-    /// Says who speaks for a domain: in the answer, or instead of one.
+    /// Adds the SOA record of a domain, either as the answer or in the authority section of a negative answer.
     pub fn add_authority(&mut self, section: Section, domain: &str) {
         self.add(section, Owner::Name(domain), kind::SOA, &soa_data(domain));
     }
 
-    /// The whole message.
+    /// Appends the OPT record if needed, fills in the record counts, and returns the encoded message.
     pub fn finish(mut self) -> Vec<u8> {
         if let Some(high) = self.edns {
             let size = SAFE_UDP_LEN.to_be_bytes();
@@ -145,7 +148,8 @@ impl Reply {
     }
 }
 
-/// A name as bytes, without pointers. Labels that are too long are cut, which only makes the name unknown.
+/// Encodes a name in DNS wire format, without compression. A label that is too long is truncated, which at worst yields a name
+/// that does not exist.
 pub fn encode_name(name: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(name.len() + 2);
     for label in name.trim_end_matches('.').split('.').filter(|label| !label.is_empty()) {
@@ -157,19 +161,20 @@ pub fn encode_name(name: &str) -> Vec<u8> {
     out
 }
 
-/// Where a service is: priority, weight, port, host (RFC 2782).
+/// Encodes the data of an SRV record: priority 1, then weight, port and host (RFC 2782).
 pub fn srv_data(weight: u16, port: u16, host: &str) -> Vec<u8> {
     [1, weight, port].into_iter().flat_map(u16::to_be_bytes).chain(encode_name(host)).collect()
 }
 
-/// Who speaks for a domain. Its last number is how long "does not exist" may be kept (RFC 2308, section 5).
+/// Encodes the data of a domain's SOA record. Its last field is the time for which negative answers may be cached (RFC 2308,
+/// section 5).
 fn soa_data(domain: &str) -> Vec<u8> {
     let names = [encode_name(&format!("ns.{domain}")), encode_name(&format!("hostmaster.{domain}"))].concat();
     let numbers = [1, 60, 60, 60, TTL].into_iter().flat_map(u32::to_be_bytes);
     names.into_iter().chain(numbers).collect()
 }
 
-/// Whether somebody who asks for this kind is told records of that.
+/// Whether a query for the type `wanted` is answered with records of the type `kind`.
 pub const fn matches_type(wanted: u16, kind: u16) -> bool {
     wanted == kind || wanted == kind::ANY
 }

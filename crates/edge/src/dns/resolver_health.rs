@@ -1,19 +1,19 @@
-//! Which resolvers have let questions go unanswered lately. The time is told, so it is a value like others.
+//! Tracks which upstream resolvers have recently timed out. The caller passes in the time, so this module reads no clock.
 
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 use tokio::time::Instant;
 
-/// A resolver is taken for silent for so long. Then it is asked again as if nothing had been.
+/// The time for which a resolver's timeouts are remembered. After that it is treated as healthy again.
 const FAILURE_WINDOW: Duration = Duration::from_secs(10);
-/// One that left so many questions in a row unanswered is likely to leave the next as well. Fewer may have been about names whose own
-/// servers are silent.
+/// The number of consecutive timeouts after which a resolver counts as unresponsive. Fewer may have been caused by names whose
+/// authoritative servers are down.
 const FAILURE_THRESHOLD: u32 = 3;
 
-/// What is remembered.
+/// The recent timeouts of each upstream resolver.
 #[derive(Default)]
 pub struct ResolverHealth(HashMap<SocketAddr, Unanswered>);
 
-/// Questions in a row that one resolver did not answer, and when the last of them was given up.
+/// The number of consecutive queries that one resolver did not answer, and the time of the last timeout.
 #[derive(Clone, Copy)]
 struct Unanswered {
     count: u32,
@@ -21,18 +21,19 @@ struct Unanswered {
 }
 
 impl ResolverHealth {
-    /// It has answered.
+    /// Records that a resolver has responded, which clears its timeouts.
     pub fn record_response(&mut self, resolver: SocketAddr) {
         self.0.remove(&resolver);
     }
 
-    /// It had all the time it needs, and did not answer.
+    /// Records that a resolver did not answer a query in time.
     pub fn record_timeout(&mut self, resolver: SocketAddr, now: Instant) {
         let unanswered = self.0.entry(resolver).or_insert(Unanswered { count: 0, last: now });
         *unanswered = Unanswered { count: unanswered.count.saturating_add(1), last: now };
     }
 
-    /// In which order they are asked: those that answer first. And whether none of them is likely to answer.
+    /// Returns the resolvers in the order in which to query them, those without recent timeouts first. The flag is true if all of
+    /// them are unresponsive.
     pub fn order(&self, resolvers: &[SocketAddr], now: Instant) -> (Vec<SocketAddr>, bool) {
         let lately = |resolver: &SocketAddr| {
             let unanswered = self.0.get(resolver).filter(|one| now.saturating_duration_since(one.last) < FAILURE_WINDOW);

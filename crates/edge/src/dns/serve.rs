@@ -1,4 +1,4 @@
-//! Sockets: questions in, answers out. What we know is answered in the loop itself; only what others must answer becomes a job.
+//! The UDP and TCP server loops for DNS. Local answers are built in the receive loop, and only forwarded queries spawn a task.
 
 use super::{
     cname,
@@ -22,30 +22,31 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// TCP connections at once, per address.
+/// The maximum number of concurrent TCP connections for each listening address.
 const CONNECTIONS_MAX: usize = 128;
-/// Of these, from one client (RFC 7766, 6.2.2). A further one is closed, so that one container cannot take them all.
+/// The maximum number of concurrent TCP connections from one client (RFC 7766, 6.2.2). Further ones are closed, so that one
+/// container cannot use them all.
 const CONNECTIONS_PER_CLIENT: usize = 32;
-/// Questions on one connection.
+/// The maximum number of queries on one TCP connection, after which it is closed.
 const QUESTIONS_PER_CONNECTION: usize = 1000;
-/// A connection may be silent for this long (RFC 7766, 6.2.3: "a few seconds").
+/// The idle timeout of a TCP connection (RFC 7766, 6.2.3, recommends a few seconds).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause after a socket error, so that a lasting one does not take a processor.
+/// The delay after a socket error, so that a persistent error does not cause a busy loop.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
-/// Who knows what to answer.
+/// The logic that decides how a DNS server answers queries.
 pub trait QueryHandler: Send + Sync + 'static {
-    /// Judges a question of a client.
+    /// Decides whether to answer, forward or ignore a query from the client at `from`.
     fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict;
 
-    /// Whom others' questions are passed on to.
+    /// Returns the forwarder for queries that cannot be answered locally.
     fn forwarder(&self) -> &Forwarder;
 
-    /// Others have answered a question so.
+    /// Receives the reply to each query that was forwarded over UDP, for example to cache it.
     fn on_forwarded(&self, _question: &[u8], _reply: &[u8]) {}
 }
 
-/// Starts serving one address.
+/// Starts the tasks that serve DNS on one address, over UDP and TCP.
 pub fn start<A: QueryHandler>(
     udp: std::net::UdpSocket,
     tcp: std::net::TcpListener,
@@ -77,14 +78,14 @@ async fn serve_udp<A: QueryHandler>(socket: Arc<UdpSocket>, shared: Arc<A>, scop
     }
 }
 
-/// Who asked by UDP, and by which of our sockets.
+/// The client of a UDP query, and the socket on which the query arrived.
 struct UdpClient {
     socket: Arc<UdpSocket>,
     address: SocketAddr,
 }
 
 impl UdpClient {
-    /// A reply that cannot be sent is lost, as datagrams are: the client asks again.
+    /// Sends a reply to the client. A send error is only logged, because the client retries as for any lost datagram.
     async fn send_reply(&self, reply: &[u8]) {
         if let Err(error) = self.socket.send_to(reply, self.address).await {
             tracing::debug!(%error, to = %self.address, "send an answer");
@@ -92,7 +93,8 @@ impl UdpClient {
     }
 }
 
-/// Has others asked. An answer at once says that nobody can be.
+/// Spawns a task that forwards a UDP query and replies to the client. Returns an immediate `SERVFAIL` reply instead if too many
+/// queries are in flight.
 fn forward_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, question: &[u8], scope: &Scope) -> Option<Vec<u8>> {
     let Some(turn) = shared.forwarder().try_acquire() else { return Some(error_reply(question, ResponseCode::ServFail)) };
     let (shared, question) = (Arc::clone(shared), question.to_vec());
@@ -117,7 +119,7 @@ fn complete_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, reply: Vec<
 
 async fn serve_tcp<A: QueryHandler>(listener: TcpListener, shared: Arc<A>, scope: Scope) -> Result<(), String> {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    // Each connection holds a reference to its client's entry.
+    // Each connection holds a clone of its client's `Arc`, so the reference count tracks the client's open connections.
     let mut clients: HashMap<IpAddr, Arc<()>> = HashMap::new();
     loop {
         let place = Arc::clone(&room).acquire_owned().await.map_err(|e| e.to_string())?;
@@ -130,7 +132,7 @@ async fn serve_tcp<A: QueryHandler>(listener: TcpListener, shared: Arc<A>, scope
                 }
                 let (shared, place) = (Arc::clone(&shared), (place, Arc::clone(entry)));
                 scope.job(async move {
-                    // The client went away, or was silent for too long: nobody is left to be told.
+                    // An error means that the client disconnected or timed out, so it cannot be reported to the client.
                     let _ = serve_connection(stream, from.ip(), &*shared).await;
                     drop(place);
                 });

@@ -1,4 +1,4 @@
-//! Messages on a stream.
+//! Reads and writes length-prefixed DNS messages on a TCP stream.
 
 use std::io;
 use tokio::{
@@ -6,7 +6,7 @@ use tokio::{
     net::TcpStream,
 };
 
-/// A message on a stream is preceded by its length (RFC 1035, 4.2.2).
+/// Reads one DNS message, which is preceded by its two-byte length (RFC 1035, 4.2.2).
 pub async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let length = stream.read_u16().await?;
     let mut message = vec![0; usize::from(length)];
@@ -14,7 +14,7 @@ pub async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Writes length and message in one piece.
+/// Writes a DNS message and its length prefix in a single write.
 pub async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(io::Error::other)?;
     let mut bytes = length.to_be_bytes().to_vec();

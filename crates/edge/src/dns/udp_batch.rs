@@ -1,4 +1,5 @@
-//! Datagrams by the dozen: many questions come, and many answers go, with one call to the kernel each, for that costs more than an answer.
+//! Batched UDP I/O with `recvmmsg` and `sendmmsg`. Many queries are received, and many replies sent, with one system call each,
+//! because a system call costs more than building a reply.
 
 use nix::{
     errno::Errno,
@@ -11,15 +12,15 @@ use std::{
 };
 use tokio::{io::Interest, net::UdpSocket};
 
-/// Most that are taken at once.
+/// The maximum number of datagrams that are received in one system call.
 const BATCH_SIZE: usize = 32;
-/// Longest question that is taken, in bytes.
+/// The maximum size of a query that is received, in bytes.
 const QUESTION_MAX: usize = 4096;
 
-/// Where questions are received.
+/// The buffer into which a batch of queries is received.
 pub struct Inbox(Vec<u8>);
 
-/// Who is told what.
+/// A reply, and the client address to send it to.
 pub struct Outgoing {
     to: SockaddrStorage,
     bytes: Vec<u8>,
@@ -32,8 +33,8 @@ impl Default for Inbox {
 }
 
 impl Inbox {
-    /// Waits for questions, and gives each that has come to `judge`, which may have an answer at once. Answers that cannot be sent are lost,
-    /// as datagrams are: clients ask again.
+    /// Waits for queries, passes each received one to `judge`, and sends the replies that it returns. A reply that cannot be sent
+    /// is dropped like any lost datagram, and the client retries.
     pub async fn serve(
         &mut self,
         socket: &UdpSocket,
@@ -64,7 +65,7 @@ impl Inbox {
     }
 }
 
-/// How long each question is that has come, and who asks.
+/// Receives a batch of datagrams into `buffer`, and returns the length and sender of each.
 fn receive_batch(socket: RawFd, buffer: &mut [u8]) -> io::Result<Vec<(usize, Option<SockaddrStorage>)>> {
     let mut headers = MultiHeaders::preallocate(BATCH_SIZE, None);
     let mut places: Vec<[IoSliceMut<'_>; 1]> = buffer.chunks_mut(QUESTION_MAX).map(|one| [IoSliceMut::new(one)]).collect();
@@ -77,7 +78,7 @@ async fn send(socket: &UdpSocket, mut answers: &[Outgoing]) -> io::Result<()> {
         match socket.try_io(Interest::WRITABLE, || Ok(send_some(socket.as_raw_fd(), answers)?)) {
             Ok(sent) => answers = &answers[sent..],
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => socket.writable().await?,
-            // The first of them cannot be sent.
+            // The error concerns the first reply, so skip it and continue with the rest.
             Err(error) => {
                 tracing::debug!(%error, "send an answer");
                 answers = &answers[1..];

@@ -1,4 +1,4 @@
-//! What we know: the cluster's names at one moment. Pure, but for the turns that addresses take.
+//! Looks up names and addresses in the cluster's name table. The only mutable state is the set of round-robin counters.
 
 use super::question::Question;
 use api::assignment::NameTable;
@@ -13,56 +13,57 @@ use std::{
     },
 };
 
-/// Counters of turns. Names share them by hash, which is harmless and costs nothing when the table changes.
+/// The number of round-robin counters. Names are assigned to counters by hash. Sharing one is harmless, and a new name table
+/// needs no new counters.
 const ROTATION_COUNTERS: usize = 256;
 
-/// The cluster's names.
+/// The cluster's DNS zone: its domain, address range and current name table.
 pub struct Zone {
-    /// In lower case, without a dot at its end.
+    /// The cluster's domain in lower case, without a trailing dot.
     domain: Arc<str>,
     range: Ipv4Net,
-    /// None: not told yet.
+    /// The name table, or `None` until the first one has been set.
     names: Option<Arc<NameTable>>,
-    /// Made when first asked for.
+    /// The name of each address for reverse lookups, built on first use.
     reverse: Arc<OnceLock<HashMap<Ipv4Addr, String>>>,
     rotations: Arc<[AtomicU32; ROTATION_COUNTERS]>,
-    /// The networks that who asks is in; None among them is the cluster's own.
+    /// The subnets of the networks that the querying client is in. `None` stands for the default network.
     client_networks: Vec<Option<Ipv4Net>>,
 }
 
-/// Where a name is.
+/// The result of looking up a query in the cluster's zone.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ZoneLookup<'a> {
-    /// In the domain, or an address of the range: these addresses (beginning with the one whose turn it is), or this name.
+    /// The name exists in the zone and has this content.
     Known(Content<'a>),
-    /// In the domain or range, but not there.
+    /// The name is in the cluster's domain or address range, but does not exist.
     Unknown,
-    /// Ours, but we have not been told names yet.
+    /// The name belongs to the zone, but no name table has been set yet.
     NotReady,
-    /// Not ours to answer.
+    /// The name is outside the zone, so the query must be forwarded.
     Elsewhere,
 }
 
-/// What is under a name.
+/// The data that a name in the zone resolves to.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Content<'a> {
-    /// The domain itself.
+    /// The name is the zone's domain itself, which has only an SOA record.
     Apex,
-    /// Addresses in the table's order, and how many to begin behind.
+    /// The name's addresses in table order, and the round-robin offset of the first one to return.
     Addresses(&'a [Ipv4Addr], usize),
-    /// The name an address has, relative to the domain.
+    /// The name for a reverse lookup, relative to the domain.
     Pointer(&'a str),
 }
 
 impl Zone {
-    /// A zone without names.
+    /// Creates a zone that has no name table yet.
     pub fn new(domain: &str, range: Ipv4Net) -> Self {
         let rotations = Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]);
         let domain = domain.trim_end_matches('.').to_ascii_lowercase().into();
         Self { domain, range, names: None, reverse: Arc::default(), rotations, client_networks: vec![None] }
     }
 
-    /// The same zone with these names.
+    /// Returns a copy of the zone with a new name table. The round-robin counters are shared.
     pub fn with_names(&self, names: Arc<NameTable>) -> Self {
         let rotations = Arc::clone(&self.rotations);
         Self {
@@ -75,11 +76,11 @@ impl Zone {
         }
     }
 
-    /// The same zone for who asks from this address.
+    /// Returns the zone as seen by the client at `address`, whose networks determine which addresses it gets.
     pub fn for_client(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
         let IpAddr::V4(address) = address.to_canonical() else { return self };
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
-        // Whoever has a name is known by all its addresses.
+        // If the client has a DNS name, it counts as being in the networks of all that name's addresses.
         let name = self.reverse.get_or_init(|| reverse_map(table)).get(&address);
         let own = name.and_then(|name| table.names.get(name)).map_or_else(|| vec![address], |own| own.clone());
         let client_networks: Vec<_> = own.iter().map(|own| self.network_of(*own)).collect();
@@ -96,24 +97,25 @@ impl Zone {
         })
     }
 
-    /// The further network that an address is in.
+    /// Returns the subnet of the user-created network that contains an address, if any.
     fn network_of(&self, address: Ipv4Addr) -> Option<Ipv4Net> {
         self.names.as_ref()?.networks.iter().find(|network| network.contains(&address)).copied()
     }
 
-    /// Which of a name's addresses are told: those in a network that who asks is in, if there are any.
+    /// Returns a filter for the addresses of a name. It keeps those in one of the client's networks, or all of them if there are
+    /// none.
     pub fn address_filter<'a>(&'a self, addresses: &[Ipv4Addr]) -> impl Fn(&Ipv4Addr) -> bool + 'a {
         let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
         let any = addresses.iter().any(is_near);
         move |address| !any || is_near(address)
     }
 
-    /// The domain, in lower case, without a dot at its end.
+    /// Returns the cluster's domain in lower case, without a trailing dot.
     pub fn domain(&self) -> &str {
         &self.domain
     }
 
-    /// Where what is asked for is.
+    /// Looks up the name or reverse address of a query.
     pub fn find(&self, question: &Question<'_>) -> ZoneLookup<'_> {
         let name = &question.name;
         match name.strip_suffix(&*self.domain).map(|rest| (rest, rest.strip_suffix('.'))) {
@@ -134,7 +136,8 @@ impl Zone {
         }
     }
 
-    /// Where a name without dots is that nobody has put the domain behind: there if the cluster has it, else elsewhere.
+    /// Looks up a single-label name as if it were in the cluster's domain. If the cluster has no such name, the query is to be
+    /// forwarded.
     pub fn find_single_label(&self, name: &str) -> ZoneLookup<'_> {
         match self.find_relative(name) {
             known @ ZoneLookup::Known(_) => known,
@@ -142,12 +145,12 @@ impl Zone {
         }
     }
 
-    /// An address's name; a part of the range is there, with nothing under it.
+    /// Looks up a reverse name for IPv4. A full address resolves to its name, and a shorter prefix exists but has no records.
     fn find_net(&self, net: Ipv4Net) -> ZoneLookup<'_> {
         if net.prefix_len() == 32 { self.find_address(net.addr()) } else { ZoneLookup::Known(Content::Addresses(&[], 0)) }
     }
 
-    /// The same for IPv6. Only the part of a subnet that containers use is ours.
+    /// Looks up a reverse name for IPv6. The zone covers only the part of an IPv6 subnet that containers use.
     fn find_net6(&self, net: Ipv6Net) -> ZoneLookup<'_> {
         let mut networks = self.names.iter().flat_map(|table| &table.ipv6);
         let Some((_, prefix)) = networks.find(|(range, prefix)| prefix.subnet(**range).contains(&net)) else {
@@ -157,14 +160,14 @@ impl Zone {
         address.map_or(ZoneLookup::Known(Content::Addresses(&[], 0)), |address| self.find_address(address))
     }
 
-    /// The IPv6 address that goes with an address, if its network has IPv6.
+    /// Returns the IPv6 address that corresponds to an IPv4 address, if its network has IPv6.
     pub fn ipv6(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         let (range, prefix) = self.names.as_ref()?.ipv6.range(..=Ipv4Net::from(address)).next_back()?;
         range.contains(&address).then(|| prefix.address(address))
     }
 
-    /// A host name that leads to servers is ours although its domain is not. So is `wordpress.app`, as Flockport calls a container; all
-    /// other names that end so are somebody's on the internet.
+    /// Looks up a name outside the cluster's domain. The zone answers for host names that point to the cluster's servers, and for
+    /// `NAME.app` if `NAME` exists in the cluster, which is Flockport's naming convention. All other `.app` names are forwarded.
     fn find_host(&self, name: &str) -> ZoneLookup<'_> {
         let Some(table) = &self.names else { return ZoneLookup::Elsewhere };
         match (table.hosts.get(name), name.strip_suffix(".app")) {
@@ -176,7 +179,7 @@ impl Zone {
 
     fn find_relative(&self, name: &str) -> ZoneLookup<'_> {
         let Some(table) = &self.names else { return ZoneLookup::NotReady };
-        // Who was given a name of docker's, as in DB_HOST=my_db, finds it too.
+        // Accept underscores for hyphens, so that a Docker-style name such as `DB_HOST=my_db` resolves too.
         let plain = || name.contains('_').then(|| table.names.get(&name.replace('_', "-"))).flatten();
         let Some(addresses) = table.names.get(name).or_else(plain) else { return ZoneLookup::Unknown };
         let mut hasher = DefaultHasher::new();
@@ -192,7 +195,8 @@ impl Zone {
     }
 }
 
-/// Each address's own name: the one with the fewest addresses, of those the longest (`web-3.web` rather than `web`).
+/// Maps each address to its most specific name: the one with the fewest addresses, and among those the longest, so `web-3.web`
+/// rather than `web`.
 fn reverse_map(table: &NameTable) -> HashMap<Ipv4Addr, String> {
     let mut best: HashMap<Ipv4Addr, (usize, &str)> = HashMap::new();
     for (name, addresses) in &table.names {
@@ -210,7 +214,7 @@ fn reverse_map(table: &NameTable) -> HashMap<Ipv4Addr, String> {
 mod tests {
     use super::*;
 
-    /// A question for the address of a name.
+    /// Encodes a query for the A records of a name.
     fn query(name: &str) -> Vec<u8> {
         [&[0, 9, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], &crate::dns::reply::encode_name(name), &[0, 1, 0, 1]].concat()
     }

@@ -1,4 +1,4 @@
-//! Consul's HTTP API in detail: parameters, fields, filters, blocking queries and health codes.
+//! Tests the details of Consul's HTTP API: parameters, fields, filters, blocking queries and health status codes.
 
 use super::{endpoint, http_request};
 use base::supervise::Scope;
@@ -49,7 +49,7 @@ fn web(address: &str) -> Value {
     json!({"ID": "web/1", "Name": "web", "Address": address, "Port": 80, "Tags": [RULE], "Meta": {"a-b": "c"}, "Check": check})
 }
 
-/// An endpoint with the services `web` and `db`.
+/// Starts an endpoint, and registers the services `web` and `db` with it.
 async fn start(number: u8, scope: &Scope) -> IpAddr {
     let (_, at) = endpoint(number, scope).await;
     put(at, "agent/service/register", &web("10.9.0.1")).await;

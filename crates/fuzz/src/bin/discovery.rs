@@ -1,4 +1,4 @@
-//! Filters and names of service discovery: what holds is in [`fuzz::discovery`].
+//! The fuzz target for service discovery filters and names. Its properties are in [`fuzz::discovery`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::discovery::check(bytes));

@@ -1,4 +1,4 @@
-//! Manifests, indexes, configurations: what holds is in [`fuzz::manifest`].
+//! The fuzz target for image manifests, indexes and configurations. Its properties are in [`fuzz::manifest`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(init: fuzz::seeds::write(fuzz::seeds::manifests), |bytes: &[u8]| fuzz::manifest::check(bytes));

@@ -7,7 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The settings that are taken over, with everything below them. Hooks, pins and default releases concern only the server.
+/// The apt settings that are copied from the server, including their sub-keys. Hooks, pins and default releases apply only to the
+/// server.
 const SETTINGS: [&str; 8] = [
     "acquire::http",
     "acquire::https",
@@ -20,12 +21,12 @@ const SETTINGS: [&str; 8] = [
 ];
 /// The settings whose value is the path of a file (apt-transport-https(1)).
 const FILE_SETTINGS: [&str; 5] = ["cainfo", "crlfile", "issuercert", "sslcert", "sslkey"];
-/// The server's certificate authorities.
+/// The server's bundle of CA certificates.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The time limit of a program that detects a proxy, in seconds.
 const DETECT_TIMEOUT: u32 = 30;
 
-/// The server's settings. They hold passwords, so the type has no `Debug`.
+/// The server's apt settings for reaching mirrors. They contain passwords, so the type does not implement `Debug`.
 pub struct Access {
     /// Keys and values of apt.conf(5). A later one overrides an earlier one.
     settings: Vec<(String, String)>,
@@ -34,7 +35,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Asks apt for the configuration in `apt_dir`. `work` takes a temporary file.
+    /// Reads the configuration in `apt_dir` with `apt-config dump`. A temporary file is written to `work`.
     pub fn read(apt_dir: &Path, sources: &[Source], work: &Path) -> Result<Self> {
         let root = write(&work.join("root.conf"), format!("Dir::Etc \"{}\";\n", apt_dir.display()), 0o600)?;
         let dump = output(command("apt-config", None).env("APT_CONFIG", root).arg("dump"));
@@ -68,7 +69,8 @@ impl Access {
         self.write_into(dir, target).map(drop)
     }
 
-    /// Replaces each program that detects a proxy with its answer, because a build step does not have the program.
+    /// Runs each proxy auto-detection program and replaces its setting with the detected proxy, because the program does not
+    /// exist inside a build step.
     pub fn detect_proxy(&mut self, sources: &[Source], network: Option<&Path>) {
         let all = std::mem::take(&mut self.settings).into_iter();
         let (programs, rest): (Vec<_>, Vec<_>) =
@@ -97,7 +99,7 @@ fn ends_in(key: &str, names: &[&str]) -> bool {
     key.rsplit("::").next().is_some_and(|last| names.iter().any(|name| last.eq_ignore_ascii_case(name)))
 }
 
-/// The wanted settings in the output of `apt-config dump`.
+/// Extracts the keys that match [`SETTINGS`] from the output of `apt-config dump`.
 fn settings(dump: &str) -> Vec<(String, String)> {
     let is_wanted = |key: &str| {
         let key = key.to_ascii_lowercase();

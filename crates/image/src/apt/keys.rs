@@ -10,10 +10,11 @@ use std::{
 
 /// The time limit for downloading a keyring's package, in seconds.
 const DOWNLOAD_TIMEOUT: u32 = 120;
-/// The beginning of a key in text form.
+/// The prefix of an ASCII-armoured key.
 const ARMOR: &str = "-----BEGIN";
 
-/// The name of the package with a distribution's archive keys. Ubuntu has Debian's, and Debian 13 has Ubuntu's.
+/// Returns the name of the package with a distribution's archive keys. Ubuntu ships Debian's package, and Debian 13 ships
+/// Ubuntu's.
 fn package(distribution: &str) -> &'static str {
     if distribution == "ubuntu" { "ubuntu-keyring" } else { "debian-archive-keyring" }
 }

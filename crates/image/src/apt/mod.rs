@@ -1,8 +1,9 @@
-//! The server's apt configuration, as far as images need it.
+//! Reads the server's apt configuration, to build base images from the same mirrors.
 //!
-//! The server may run another release or distribution than the image. Its sources only suggest mirrors ([`sources`]). apt itself
-//! checks each suggestion ([`probe`]), and the distribution's signature tells a mirror from a third party's repository ([`select`]).
-//! Proxies, logins and certificates ([`access`]) apply while an image is made, and never become part of it.
+//! The server may run another release or distribution than the image, so its sources only suggest mirrors ([`sources`]). apt
+//! itself checks each candidate ([`probe`]), and the distribution's signature distinguishes a mirror from a third-party
+//! repository ([`select`]). Proxies, logins and certificates ([`access`]) apply while an image is built, and never become part of
+//! it.
 
 mod access;
 mod keys;
@@ -31,7 +32,7 @@ pub const EXTRA_SOURCES: &str = "etc/apt/sources.list.d/roost-extra.list";
 /// The certificate authorities that the server's administrator added (update-ca-certificates(8)).
 const LOCAL_AUTHORITIES: &str = "usr/local/share/ca-certificates";
 
-/// The files that mmdebstrap needs to make one base system on this server.
+/// The files that mmdebstrap needs to build one base system on this server.
 #[derive(Debug, Default)]
 pub struct Setup {
     /// The list of sources, which stays in the image. Without one, mmdebstrap uses its default mirror.
@@ -44,7 +45,7 @@ pub struct Setup {
     pub files: PathBuf,
     /// Whether a source uses HTTPS, so that apt in the image needs certificate authorities.
     pub https: bool,
-    /// A sentence that says which mirror is used, and for the default mirror why.
+    /// A progress message that names the mirror in use. For the default mirror it also gives the reason for the fallback.
     pub note: String,
 }
 
@@ -54,7 +55,7 @@ pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapReques
     let settings = Access::read(apt_dir, &all, work)?.write_for_server(work)?;
     let keyring = keys::distribution_keyring(&request.distribution, &work.join("keyring"), network);
     let prober = Prober { apt_dir, work, settings: &settings, network, keyring: keyring.as_deref().ok() };
-    // Managed services name no packages here, so a third party never decides the version of a database.
+    // Managed services request no extra packages here, so a third-party repository never decides the version of a database.
     let wants_extras = !request.include.is_empty();
     let checked = prober.classify(sources::candidates(&all, &request.release), &request.release, wants_extras);
     let chosen = select::choose(&checked, &request.release);
@@ -83,7 +84,7 @@ pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapReques
     Ok(Setup { sources, settings, keys: trusted, files, https, note: chosen.note })
 }
 
-/// The lines of third-party sources. Each is limited to its own keys.
+/// Returns the `sources.list` lines for third-party sources. Each line trusts only that source's own keys.
 fn extra_lines(extras: &[&Source], apt_dir: &Path, work: &Path) -> Result<String> {
     let line = |source: &&Source| -> Result<String> {
         Ok(source.line(&keys::write_all(&work.join("extra-keys"), &keys::source_keyrings(source, apt_dir))?))
@@ -115,8 +116,8 @@ pub fn share(apt_dir: &Path, network: Option<&Path>, dir: &Path, target: &Path) 
     Ok(local)
 }
 
-/// A command with a clean environment, except for `PATH` and proxies, in the network namespace when one is given. `nsenter` becomes
-/// the program, so the child stays one process.
+/// Creates a command with an empty environment except for `PATH`, the locale and proxy variables. It runs in the `network`
+/// namespace if one is given. `nsenter` execs the program, so the child remains a single process.
 pub fn command(program: &str, network: Option<&Path>) -> Command {
     let mut command = Command::new(if network.is_some() { "nsenter" } else { program });
     if let Some(network) = network {
@@ -131,14 +132,15 @@ pub fn command(program: &str, network: Option<&Path>) -> Command {
     command
 }
 
-/// The same for a program that is killed, with its children, after so many seconds.
+/// Like [`command`], but the program and its children are killed after `seconds`.
 fn command_with_timeout(seconds: u32, network: Option<&Path>) -> Command {
     let mut command = command("timeout", network);
     command.args(["--signal=KILL", &seconds.to_string()]);
     command
 }
 
-/// Runs a command and returns its output. The error is the first line in which apt names a cause.
+/// Runs a command and returns its standard output. On failure, the error is apt's first `E:` line, or else the last line of
+/// standard error.
 fn output(command: &mut Command) -> Result<String> {
     let ended = command.output().map_err(io_error("start", Path::new(command.get_program())))?;
     if ended.status.success() {
@@ -153,7 +155,7 @@ fn make_dir(path: &Path) -> Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o755).create(path).map_err(io_error("make directory", path))
 }
 
-/// Writes a file and the directories above it, and returns its path.
+/// Writes a file, creating its parent directories, and returns its path.
 fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> Result<PathBuf> {
     path.parent().map_or(Ok(()), make_dir)?;
     let file = fs::File::options().create(true).write(true).truncate(true).mode(mode).open(path);
@@ -161,7 +163,8 @@ fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> Result<PathBuf> {
     Ok(path.to_owned())
 }
 
-/// The file `name` in apt's directory, and then the files in `name.d` that have one of these extensions, in apt's order.
+/// Returns the file `name` in apt's directory, followed by the files in `name.d` that have one of these extensions, in the order
+/// in which apt reads them.
 fn config_files(apt_dir: &Path, name: &str, extensions: &[&str]) -> Vec<PathBuf> {
     let entries = fs::read_dir(apt_dir.join(format!("{name}.d"))).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();

@@ -1,4 +1,4 @@
-//! Runs apt on each candidate source, in a directory of its own, to learn what the source is.
+//! Classifies each candidate package source by running apt on it in an isolated directory.
 
 use super::{
     command_with_timeout, keys, make_dir, output,
@@ -16,12 +16,12 @@ use std::{
 const RELEASE_TIMEOUT: u32 = 90;
 /// The time limit for fetching a list of packages, in seconds.
 const INDEX_TIMEOUT: u32 = 600;
-/// The time after which apt gives up a silent connection, in seconds.
+/// The timeout after which apt drops an idle connection, in seconds.
 const CONNECTION_TIMEOUT: u32 = 20;
 /// Packages that every base system has. A source with all of them is a mirror of the distribution.
 const BASE_PACKAGES: [&str; 4] = ["apt", "base-files", "dpkg", "sed"];
 
-/// Checks sources from this server.
+/// Classifies candidate package sources by running apt on this server.
 pub struct Prober<'a> {
     /// The server's apt directory.
     pub apt_dir: &'a Path,
@@ -36,8 +36,8 @@ pub struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    /// Checks all candidates against the distribution's keys. The others are checked against their own keys only if `wants_extras`
-    /// is set or the release was not found, because that check downloads their lists of packages.
+    /// Checks all candidates against the distribution's keys. Those that fail are checked against their own keys only if
+    /// `wants_extras` is set or the release was not found, because that check downloads their package lists.
     pub fn classify(&self, candidates: Vec<Source>, release: &str, wants_extras: bool) -> Vec<Checked> {
         let official = in_parallel(&candidates, |index, source| self.is_official(index, source));
         let is_found = candidates.iter().zip(&official).any(|(source, signed)| source.suite == release && signed.is_ok());
@@ -80,7 +80,7 @@ impl Prober<'_> {
         command
     }
 
-    /// Makes a directory in which apt knows only this source and these keys. Returns the path of its configuration.
+    /// Creates an apt root directory that contains only this source and these keys. Returns the path of its configuration file.
     fn create_apt_root(&self, name: &str, source: &Source, keyrings: &[Vec<u8>]) -> Result<PathBuf> {
         let root = self.work.join(name);
         for dir in ["etc/apt/apt.conf.d", "etc/apt/trusted.gpg.d", "var/lib/apt/lists/partial", "var/cache/apt"] {
@@ -93,7 +93,7 @@ impl Prober<'_> {
     }
 }
 
-/// Checks all sources at once, so that silent mirrors cost one timeout in all.
+/// Checks all sources concurrently, so that unresponsive mirrors cost only one timeout in total.
 fn in_parallel<T: Send>(sources: &[Source], check: impl Fn(usize, &Source) -> Result<T> + Sync) -> Vec<Result<T>> {
     std::thread::scope(|scope| {
         let check = &check;

@@ -1,20 +1,20 @@
-//! Chooses the sources of a base system from the checked candidates. Pure.
+//! Chooses the package sources of a base system from the checked candidates. Performs no I/O.
 
 use super::sources::{Source, UPDATES};
 
-/// The most rejected sources that a message names.
+/// The maximum number of rejected sources that a message lists.
 const MAX_NAMED: usize = 3;
 
-/// What apt found at a source.
+/// The classification of a package source after apt has checked it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The distribution signed it.
+    /// The source is signed with the distribution's keys.
     Official,
-    /// It has a whole base system, and the server trusts it for another reason than the distribution's signature.
+    /// The source has a complete base system. The server trusts it, but not through the distribution's signature.
     PrivateMirror,
-    /// The server trusts it, and it has no base system.
+    /// The server trusts the source, but the source has no base system.
     ThirdParty,
-    /// apt refused it with this message.
+    /// apt rejected the source with this message.
     Unusable(String),
 }
 
@@ -28,17 +28,17 @@ pub struct Checked {
 /// The sources of one base system.
 #[derive(Debug)]
 pub struct Chosen<'a> {
-    /// The release, its updates and its security fixes. When it is empty, mmdebstrap's default mirror serves them.
+    /// The sources for the release, its updates and its security fixes. If empty, mmdebstrap's default mirror is used.
     pub archive: Vec<&'a Source>,
     /// The source of the release, if that is a private mirror. The image needs its keys.
     pub private: Option<&'a Source>,
     /// The other usable sources that the server has for this release.
     pub extras: Vec<&'a Source>,
-    /// A sentence about the choice.
+    /// A progress message that explains the choice.
     pub note: String,
 }
 
-/// Takes the first official mirror of the release, or else the first private one.
+/// Chooses the first official mirror of the release, or else the first private mirror.
 pub fn choose<'a>(checked: &'a [Checked], release: &str) -> Chosen<'a> {
     let first = |verdict: Verdict| {
         let has_release = |source: &Source| source.suite == release || source.suite.ends_with('/');

@@ -7,13 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The largest file of sources or mirrors that is read, in bytes.
+/// The maximum size of a sources file or mirror list, in bytes. Larger files are skipped.
 const MAX_FILE: u64 = 1 << 20;
-/// The most mirrors that are taken from one mirror list.
+/// The maximum number of mirrors used from one mirror list.
 const MAX_MIRRORS: usize = 4;
-/// The most candidates that are checked. Each check runs one apt.
+/// The maximum number of candidates that are checked. Each check runs one apt process.
 const MAX_CANDIDATES: usize = 48;
-/// The endings of the suites with a release's updates and security fixes.
+/// The suffixes of the suites that hold a release's updates and security fixes.
 pub const UPDATES: [&str; 3] = ["-updates", "-security", "/updates"];
 /// The options of a source that are passed on. The others refer to files or architectures of the server.
 const OPTIONS: [&str; 6] = ["trusted", "allow-insecure", "allow-weak", "check-valid-until", "check-date", "by-hash"];
@@ -32,12 +32,12 @@ pub struct Source {
     pub signed_by: Option<String>,
     /// The login that was part of the address, as a line of apt_auth.conf(5).
     pub login: Option<String>,
-    /// Whether the server has this address only for another release.
+    /// Whether this source was derived from one that the server uses for another release, by replacing the suite.
     pub derived: bool,
 }
 
 impl Source {
-    /// The source in the one-line format, limited to these keyrings if there are any.
+    /// Formats the source as a `sources.list` line, with `signed-by` set to `keyrings` if there are any.
     pub fn line(&self, keyrings: &[PathBuf]) -> String {
         let keyrings: Vec<String> = keyrings.iter().map(|path| path.display().to_string()).collect();
         let mut options = self.options.clone();
@@ -46,13 +46,13 @@ impl Source {
         format!("{}\n", format!("deb {options}{} {} {}", self.uri, self.suite, self.components.join(" ")).trim_end())
     }
 
-    /// The source without the options that let apt accept a missing or weak signature.
+    /// Returns the source without the options that let apt accept a missing or weak signature.
     pub fn strict(&self) -> Self {
         let is_strict = |option: &&String| !option.starts_with("trusted=") && !option.starts_with("allow-");
         Self { options: self.options.iter().filter(is_strict).cloned().collect(), ..self.clone() }
     }
 
-    /// Takes over one option. Returns false when the option excludes this server.
+    /// Applies one option to the source. Returns false if the option disables the source or excludes this server's architecture.
     fn set(&mut self, key: &str, value: &str) -> bool {
         let key = key.to_ascii_lowercase();
         match key.as_str() {
@@ -70,7 +70,7 @@ impl Source {
     }
 }
 
-/// Debian's name for the server's architecture, where Roost knows it.
+/// Returns Debian's name for the server's architecture. `None` for anything but amd64 and arm64.
 fn architecture() -> Option<&'static str> {
     [("x86_64", "amd64"), ("aarch64", "arm64")].into_iter().find(|(own, _)| *own == std::env::consts::ARCH).map(|(_, name)| name)
 }
@@ -147,7 +147,8 @@ fn fields(paragraph: &str) -> Vec<(String, String)> {
     fields
 }
 
-/// The addresses that a URI stands for. An image has neither the server's mirror lists nor its CD drive.
+/// Expands a URI to mirror addresses. Local mirror lists are resolved and `cdrom:` is dropped, because an image has access to
+/// neither.
 fn addresses(uri: &str) -> Vec<String> {
     match uri.strip_prefix("mirror+file:").or(uri.strip_prefix("mirror+copy:")) {
         Some(list) => mirrors(&text_of(Path::new(list)).unwrap_or_default()),
@@ -156,7 +157,7 @@ fn addresses(uri: &str) -> Vec<String> {
     }
 }
 
-/// The mirrors in a list of apt-transport-mirror(1) that have both indexes and packages, the preferred one first.
+/// Parses a mirror list (apt-transport-mirror(1)). Returns the mirrors that have both indexes and packages, in order of priority.
 fn mirrors(list: &str) -> Vec<String> {
     let parse = |line: &str| {
         let mut words = line.split_whitespace();
@@ -170,7 +171,8 @@ fn mirrors(list: &str) -> Vec<String> {
     mirrors.into_iter().take(MAX_MIRRORS).map(|(_, uri)| uri).collect()
 }
 
-/// The source at this address. The login is split off, and `file:` becomes `copy:`, because dpkg runs in another root.
+/// Returns a copy of the source with this URI. The login is split off, and `file:` becomes `copy:`, because dpkg runs in another
+/// root.
 fn with_uri(source: &Source, uri: &str) -> Source {
     let uri = uri.strip_prefix("file:").map_or(uri.to_owned(), |path| format!("copy:{path}"));
     let split = uri.split_once("://").and_then(|(scheme, rest)| {

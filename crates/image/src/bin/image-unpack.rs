@@ -1,4 +1,4 @@
-//! The unpack helper by itself, for tests of this crate; the product has it as a hidden command of its one binary.
+//! The unpack helper as a standalone binary, for this crate's tests. In production it is a hidden command of the `roost` binary.
 
 use std::process::ExitCode;
 

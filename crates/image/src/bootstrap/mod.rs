@@ -1,4 +1,4 @@
-//! Makes a base system from the distribution's packages with `mmdebstrap`, whose archive is taken in as it is written.
+//! Builds a base image from the distribution's packages with `mmdebstrap`. Its tar output is imported as a stream.
 
 use crate::{
     apt::{self, Setup},
@@ -25,35 +25,35 @@ use std::{
     time::Duration,
 };
 
-/// Most further packages in one request.
+/// The maximum number of extra packages in one request.
 const MAX_PACKAGES: usize = 200;
-/// Lines of the program's messages kept for when it fails.
+/// The number of trailing lines of mmdebstrap's standard error that are retained for the error message.
 const ERROR_TAIL_LINES: usize = 8;
-/// Longest line of its messages read.
+/// The maximum length of one line of mmdebstrap's standard error, in bytes.
 const MAX_LINE: u64 = 4096;
-/// Tables of releases by distribution, from Debian's package distro-info-data; consulted when they are there.
+/// The directory with each distribution's table of releases, from Debian's package distro-info-data. The tables are optional.
 const RELEASE_TABLES: &str = "/usr/share/distro-info";
-/// How long the program may take to end after its archive was not taken.
+/// The number of times, `GRACE_STEP` apart, that mmdebstrap is polled for its exit after the import of its archive has failed.
 const GRACE_CHECKS: u32 = 40;
 const GRACE_STEP: Duration = Duration::from_millis(50);
 const DISTRIBUTIONS: [&str; 2] = ["debian", "ubuntu"];
 
-/// What makes packages a system that can be logged into and looked at from inside.
+/// Basic networking and process tools, which make a system container usable from a shell.
 const SYSTEM_PACKAGES: [&str; 4] = ["iproute2", "iputils-ping", "netbase", "procps"];
-/// The init of a system for which none was asked, and the bus that its tools speak on.
+/// The default init system, and the D-Bus daemon that its tools need.
 const DEFAULT_INIT_PACKAGES: [&str; 2] = ["systemd-sysv", "dbus"];
 /// The package that apt in the image needs for an HTTPS mirror.
 const CA_PACKAGE: &str = "ca-certificates";
-/// Packages that bring an init.
+/// Packages that provide an init system.
 const INIT_PROVIDERS: [&str; 5] = ["systemd-sysv", "sysvinit-core", "runit-init", "openrc", "finit-sysv"];
 
-/// Left out of the image: what describes this machine or the making of the image.
+/// Files that are excluded from the image because they describe this server or the build.
 const EXCLUDED_FILES: [&[u8]; 4] =
     [b"etc/hostname", b"etc/resolv.conf", b"etc/apt/apt.conf.d/99mmdebstrap", apt::EXTRA_SOURCES.as_bytes()];
-/// Directories whose content is left out.
+/// Directories whose contents are excluded from the image.
 const EMPTIED_DIRS: [&[u8]; 5] = [b"dev/", b"var/lib/apt/lists/", b"var/cache/apt/", b"var/log/apt/", b"tmp/"];
 
-/// Makes a base system.
+/// Builds a base image with mmdebstrap and adds it to the store.
 pub fn bootstrap(store: &ContentStore, request: &BootstrapRequest, progress: Progress<'_>) -> Result<LocalImage> {
     validate(request, Path::new(RELEASE_TABLES))?;
     let work = store.start_work(progress)?;
@@ -73,7 +73,7 @@ pub fn bootstrap(store: &ContentStore, request: &BootstrapRequest, progress: Pro
         last = reader.join().unwrap_or_default();
         layer
     });
-    // That it failed by itself explains why its archive is not whole; that it was killed does not.
+    // If mmdebstrap failed by itself, its error explains the truncated archive. If we killed it, the import error is the cause.
     match (process.wait_for_success(&last, &what), layer) {
         (Ok(()), layer) => rootfs::create_image(&work, layer?, &request.command),
         (Err(_), Err(error)) if process.killed => Err(error),
@@ -125,14 +125,15 @@ fn validate(request: &BootstrapRequest, tables: &Path) -> Result<()> {
     }
 }
 
-/// Whether the machine's table of the distribution lists the release; nothing when there is no table.
+/// Whether the server's release table for the distribution lists the release. `None` if there is no table.
 fn is_known_release(tables: &Path, distribution: &str, release: &str) -> Option<bool> {
     let table = fs::read_to_string(tables.join(format!("{distribution}.csv"))).ok()?;
-    // version,codename,series,…
+    // The columns are: version, codename, series, and so on.
     Some(table.lines().any(|line| line.split(',').nth(2) == Some(release)))
 }
 
-/// Further packages. Without a program to run it is a whole system that is asked for.
+/// Returns the extra packages to install. A request without a command is for a system container, so it also gets an init system
+/// and basic tools.
 fn packages(request: &BootstrapRequest) -> Vec<&str> {
     let mut all: Vec<&str> = request.include.iter().map(String::as_str).collect();
     if request.command.is_empty() {
@@ -144,7 +145,7 @@ fn packages(request: &BootstrapRequest) -> Vec<&str> {
     all
 }
 
-/// The program's arguments after its name.
+/// Returns mmdebstrap's arguments, without the program name.
 fn arguments(request: &BootstrapRequest, setup: &Setup) -> Vec<OsString> {
     let mut args: Vec<OsString> = [
         "--mode=root",
@@ -176,29 +177,30 @@ fn arguments(request: &BootstrapRequest, setup: &Setup) -> Vec<OsString> {
     args
 }
 
-/// The running program. Ended, with everything it started, when dropped.
+/// A running mmdebstrap process. Dropping it kills the process and all its descendants.
 struct Mmdebstrap {
     child: Child,
-    /// By us.
+    /// Whether [`Self::stop`] killed the process.
     killed: bool,
 }
 
 impl Mmdebstrap {
-    /// Starts it in namespaces of its own: what it mounts is never seen outside, and when the first process in them ends,
-    /// the kernel ends the rest. It ends when this process does.
+    /// Starts mmdebstrap in new mount and PID namespaces. Its mounts are then invisible to the host, and the kernel kills all its
+    /// descendants when it exits. It is also killed when this process exits.
     fn start(work: &Work<'_>, request: &BootstrapRequest, setup: &Setup) -> Result<Self> {
         let program = &work.store.options().mmdebstrap;
         let temporary = work.staging.path();
         fs::create_dir(&temporary).map_err(io_error("make directory", &temporary))?;
         let mut command = apt::command("unshare", work.store.options().network.as_deref());
-        // SAFETY: one system call, which takes a number, between fork and exec.
+        // SAFETY: the closure runs between fork and exec, and only makes one system call with an integer argument.
         unsafe { command.pre_exec(|| prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from)) };
         let child = command
             .args(["--mount", "--pid", "--fork", "--mount-proc", "--kill-child=SIGKILL", "--"])
             .arg(program)
             .args(arguments(request, setup))
             .envs([("TMPDIR", &temporary), ("ROOST_FILES", &setup.files)])
-            // dpkg's two defaults, and no flush after each file of a tree that is only packed. An option would stay in the image.
+            // dpkg's two default force options, plus `unsafe-io`: a tree that is only archived needs no fsync after each file.
+            // This is set in the environment because a `--dpkgopt` would stay in the image.
             .env("DPKG_FORCE", "security-mac,downgrade,unsafe-io")
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -212,8 +214,8 @@ impl Mmdebstrap {
         Ok((self.child.stdout.take().ok_or_else(lost)?, self.child.stderr.take().ok_or_else(lost)?))
     }
 
-    /// After its archive was not taken there is no point in going on. But when it failed by itself, which is why the
-    /// archive was not whole, it gets the time to say so.
+    /// Kills mmdebstrap after the import of its archive has failed. It first gets a grace period to exit, because its own failure
+    /// may be the cause, and its error is then more useful.
     fn stop(&mut self) {
         for _ in 0..GRACE_CHECKS {
             if !matches!(self.child.try_wait(), Ok(None)) {
@@ -221,7 +223,7 @@ impl Mmdebstrap {
             }
             std::thread::sleep(GRACE_STEP);
         }
-        // It may have ended just now; then there is nothing to kill.
+        // The process may have exited just now, in which case there is nothing to kill.
         self.killed = self.child.kill().is_ok();
     }
 
@@ -244,7 +246,7 @@ impl Mmdebstrap {
 impl Drop for Mmdebstrap {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
-            // It may have ended in between; then there is nothing to kill, and waiting is right all the same.
+            // The process may have exited in the meantime. The kill then fails, but the process must still be reaped.
             let _ended = self.child.kill();
             if let Err(error) = self.child.wait() {
                 tracing::warn!(%error, "cannot wait for mmdebstrap");
@@ -253,7 +255,7 @@ impl Drop for Mmdebstrap {
     }
 }
 
-/// Hands each line of the program's messages on, and keeps the last.
+/// Forwards each line of mmdebstrap's standard error as a progress message, and returns the last `ERROR_TAIL_LINES` lines.
 fn relay(errors: ChildStderr, progress: Progress<'_>) -> VecDeque<String> {
     let mut last = VecDeque::new();
     let mut errors = BufReader::new(errors);
@@ -274,13 +276,13 @@ fn relay(errors: ChildStderr, progress: Progress<'_>) -> VecDeque<String> {
     }
 }
 
-/// The archive without what is left out.
+/// A reader that passes a tar archive through without the excluded entries.
 struct Filter<R> {
     walker: Walker<R>,
-    /// Headers or padding to be handed on.
+    /// Header or padding bytes that are waiting to be returned to the reader.
     pending: Vec<u8>,
     pending_offset: usize,
-    /// Padding after the current entry's data, once that is through.
+    /// The number of padding bytes to emit after the current entry's data.
     padding: u64,
     ended: bool,
 }
@@ -302,7 +304,8 @@ impl<R: Read> Filter<R> {
             match self.walker.advance().map_err(tar_error)? {
                 None => {
                     self.ended = true;
-                    // The end marker is two blocks of zeros; without one the archive was cut short, and stays so.
+                    // The end marker is two blocks of zeros. If the input had none it was truncated, and the output must look
+                    // truncated too.
                     self.pending.resize(if self.walker.has_end_marker() { 2 * BLOCK } else { 0 }, 0);
                     return Ok(());
                 }

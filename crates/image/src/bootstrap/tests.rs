@@ -1,4 +1,4 @@
-//! Requests, sources and the stream of a base system.
+//! Tests request validation, mmdebstrap's arguments and the archive filter.
 
 use super::*;
 use tar::{Builder, Header};
@@ -38,7 +38,7 @@ fn arguments_are_a_vector() {
     let setup = Setup { sources: Some("/s/1".into()), ..Setup::default() };
     let args = arguments(&request("debian", "bookworm", &["nginx-light", "curl"]), &setup);
     let tail: Vec<_> = args.iter().rev().take(4).rev().map(|a| a.to_str().unwrap()).collect();
-    // Nothing is to be run: it is a system.
+    // The request has no command, so the packages of a system container are added.
     let packages = "--include=nginx-light,curl,systemd-sysv,dbus,iproute2,iputils-ping,netbase,procps";
     assert_eq!(tail, [packages, "bookworm", "-", "/s/1"]);
 }

@@ -1,4 +1,5 @@
-//! Archives that builds add, in every form that Dockerfiles may: unpacked by the confined process, which is given plain tar.
+//! Unpacks the archives of a Dockerfile's `ADD`. They are decompressed here (gzip, zstd, bzip2, xz), and the confined process
+//! receives plain tar.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -13,19 +14,19 @@ use std::{
     path::Path,
 };
 
-/// Bytes handed on at once.
+/// The size of the read buffer, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Most memory that unpacking xz may take, in KiB: `xz -9` needs 65 MiB.
+/// The memory limit of the xz decoder, in KiB. Output of `xz -9` needs 65 MiB.
 const MAX_XZ_MEMORY_KIB: u32 = 128 << 10;
 
-/// Whether a file is an archive: its first header must be one.
+/// Whether the file, after decompression, starts with a valid tar header.
 pub fn is_archive(file: &mut dyn Read) -> bool {
     let read = Cell::new(0);
     let Ok(plain) = decompress(file, &read, "the file") else { return false };
     matches!(Walker::new(plain).advance(), Ok(Some(_)))
 }
 
-/// The archive as it was before it was compressed; `count` is what has been read of it so far.
+/// Returns a reader that decompresses the archive. `count` is updated with the number of compressed bytes read so far.
 fn decompress<'a>(archive: &'a mut dyn Read, count: &'a Cell<u64>, what: &str) -> Result<Box<dyn Read + 'a>> {
     let mut raw = BufReader::with_capacity(BUFFER_BYTES, CountingReader { inner: archive, count });
     let head = raw.fill_buf().map_err(|error| Error::Remote(format!("reading {what}: {error}")))?;
@@ -71,7 +72,7 @@ pub fn unpack(store: &ContentStore, archive: &mut dyn Read, into: &Path, what: &
     }
 }
 
-/// Counts what is read.
+/// A reader that counts the bytes read through it.
 struct CountingReader<'a> {
     inner: &'a mut dyn Read,
     count: &'a Cell<u64>,

@@ -1,4 +1,4 @@
-//! Images layer by layer, for builds.
+//! Creates images one layer at a time, for builds.
 
 use super::{import_upper, layer_descriptors, pin_layers};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 use api::image::LocalImage;
 use driver::image::Upper;
 
-/// One more layer.
+/// Creates an image from the layers of `below` plus `upper` as a new top layer. The image has a minimal configuration.
 pub fn stack(work: &Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<LocalImage> {
     let (mut parts, mut layers, mut diff_ids) = (Vec::new(), Vec::new(), Vec::new());
     if let Some(below) = below {
@@ -37,7 +37,7 @@ pub fn stack(work: &Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<L
     work.compose(&manifest::write(&configuration)?, layers, parts)
 }
 
-/// The same layers, another configuration.
+/// Creates an image with the same layers as `image` and a new configuration.
 pub fn configure(work: &Work<'_>, image: &Digest, configuration: &[u8]) -> Result<LocalImage> {
     let marker = require_marker(work.store, image)?;
     let parts = pin_layers(work, &marker)?;

@@ -1,4 +1,5 @@
-//! What a container changed of its image's files: its writable layer beside the layers below. Only names are looked at, not content.
+//! Lists the files that a container added, changed or deleted, by comparing its writable layer with the image's layers. File
+//! contents are not compared.
 
 use super::layer_writer::{MAX_DEPTH, OPEN_FLAGS, sorted_names};
 use crate::{
@@ -30,7 +31,8 @@ use std::{
 };
 use tarball::xattrs::{self, IdMap};
 
-/// The changes, those of a directory behind it. Names that are `ours` are left out, with all below them.
+/// Returns the changes, with each directory before its contents. The paths in `excluded` are skipped, together with everything
+/// below them.
 pub fn changes(store: &ContentStore, base: &Digest, upper: &Upper, excluded: &[PathBuf]) -> Result<Vec<FileChange>> {
     let marker = store.marker(base).ok_or_else(|| Error::request(format!("{base} is not in this server's image store")))?;
     let root = match File::open(&upper.path) {
@@ -44,10 +46,10 @@ pub fn changes(store: &ContentStore, base: &Digest, upper: &Upper, excluded: &[P
     Ok(diff.found)
 }
 
-/// One directory as it is in each layer of the image, highest first, as far down as it shows.
+/// The paths of one directory in each image layer that contributes to it, topmost layer first.
 struct Lower(Vec<PathBuf>);
 
-/// What the image has under a name.
+/// The kind of entry that the image has under a file name.
 enum LowerEntry {
     Nothing,
     Directory(Lower),
@@ -55,7 +57,8 @@ enum LowerEntry {
 }
 
 impl Lower {
-    /// No link is followed: a layer's directory is one all the way down.
+    /// Looks up `name` in the image's layers by overlayfs rules. Symbolic links are not followed, so every path in the result
+    /// consists of real directories.
     fn find(&self, name: &OsStr) -> Result<LowerEntry> {
         let mut found = Vec::new();
         for path in self.0.iter().map(|layer| layer.join(name)) {
@@ -86,7 +89,8 @@ impl Lower {
         Ok(all)
     }
 
-    /// Whether the directory was only copied up, for something in it.
+    /// Whether the directory has the same mode and owner as in the image. If so, overlayfs only copied it up because of an entry
+    /// in it.
     fn has_same_attributes(&self, now: &FileStat, ids: Option<IdMap>) -> bool {
         let before = self.0.first().and_then(|path| fs::symlink_metadata(path).ok());
         let owner = (xattrs::container_id(now.st_uid, ids), xattrs::container_id(now.st_gid, ids));
@@ -120,7 +124,7 @@ impl Diff<'_> {
         Ok(())
     }
 
-    /// What has the last name of the path, in an open directory.
+    /// Records the changes for the entry of `dir` that is named by the last component of `path`.
     fn visit_entry(&mut self, dir: BorrowedFd<'_>, before: LowerEntry, path: &Path, depth: usize) -> Result<()> {
         let name = path.file_name().unwrap_or_default();
         let stat = match fstatat(dir, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
@@ -153,7 +157,7 @@ impl Diff<'_> {
         Ok(())
     }
 
-    /// What the image has in a directory that was removed and made anew.
+    /// Records the image's entries as deleted, for a directory that the container removed and recreated (an opaque directory).
     fn record_hidden_entries(&mut self, dir: BorrowedFd<'_>, lower: &Lower, path: &Path) -> Result<()> {
         for name in lower.names()? {
             let gone = fstatat(dir, name.as_os_str(), AtFlags::AT_SYMLINK_NOFOLLOW) == Err(Errno::ENOENT);
@@ -169,7 +173,8 @@ impl Diff<'_> {
     }
 }
 
-/// A directory, or an empty file, which may stand for one that was deleted. None when it is something else by now.
+/// Opens a directory or an empty file, which may be a whiteout. Returns `None` for other file types, and if the entry was removed
+/// or replaced after `stat`.
 fn open(dir: BorrowedFd<'_>, name: &OsStr, stat: &FileStat) -> io::Result<Option<OwnedFd>> {
     let flags = match kind(stat) {
         SFlag::S_IFDIR => OFlag::O_DIRECTORY,

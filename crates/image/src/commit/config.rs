@@ -1,4 +1,4 @@
-//! The new image's configuration: the base's with changes. What we do not know of it stays as it is.
+//! Derives a committed image's configuration from that of its base. Unknown fields are preserved.
 
 use crate::{
     error::{Error, Result},
@@ -15,7 +15,8 @@ use serde_json::{Map, Value, json};
 
 type Object = Map<String, Value>;
 
-/// The configuration with one more layer, if there is one, and with the changes. None: it is the base's own.
+/// Returns the base configuration with `layer` appended, if there is one, and with `change` applied. `None` means that the result
+/// equals the base.
 pub fn apply_changes(base: &[u8], layer: Option<&Digest>, change: &ConfigChange) -> Result<Option<Vec<u8>>> {
     let before: Object = manifest::parse(base, "the base's configuration")?;
     let mut config = before.clone();
@@ -54,7 +55,7 @@ fn malformed(key: &str) -> Error {
     Error::content(format!("the base's configuration is malformed: {key} has another form"))
 }
 
-/// Everything we know of how an image is run; what we do not know (a health check, a shell) stays.
+/// Replaces all run-time settings that `ImageConfig` models. Other settings, such as a health check or a shell, are preserved.
 fn replace(execution: &mut Object, new: &ImageConfig) {
     let set = |names: &[String]| Value::Object(names.iter().map(|name| (name.clone(), json!({}))).collect());
     let known = [
@@ -82,7 +83,7 @@ fn replace(execution: &mut Object, new: &ImageConfig) {
     }
 }
 
-/// Adds labels, and takes off those that say how the base came to be.
+/// Adds the new labels, and removes those that record the origin of the base image.
 fn update_labels(execution: &mut Object, change: &ConfigChange) -> Result<()> {
     let labels = object(execution, "Labels")?;
     labels.retain(|key, _| !ORIGIN_LABELS.contains(&key.as_str()));
@@ -93,8 +94,8 @@ fn update_labels(execution: &mut Object, change: &ConfigChange) -> Result<()> {
     Ok(())
 }
 
-/// Appends lines about what may be one more layer on so many `below`. Readers count those that are not empty against the layers, so
-/// a base that has none gets some.
+/// Appends history entries. `below` is the base's layer count, and `layer` is whether a layer is added. Tools match non-empty
+/// entries to layers, so placeholders are inserted if the base has too few.
 fn append_history(config: &mut Object, lines: &[HistoryLine], below: usize, layer: bool) -> Result<()> {
     if lines.is_empty() && !layer {
         return Ok(());

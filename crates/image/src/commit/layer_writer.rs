@@ -1,7 +1,7 @@
-//! Reads a container's writable layer as an archive: names in order, so that the same files give the same bytes.
+//! Writes a container's writable layer as a tar archive. Entries are sorted, so the same files always produce the same bytes.
 //!
-//! The container may go on writing meanwhile. So each name is opened without following links and looked at again once open,
-//! and what has gone by then is left out.
+//! The container may keep writing during the walk. Each entry is therefore opened without following links and checked again with
+//! `fstat`. Entries that have disappeared by then are skipped.
 
 use crate::{
     error::{Error, Result},
@@ -32,12 +32,13 @@ use tarball::{
     xattrs::{self, Attributes, IdMap},
 };
 
-/// Deepest nesting of directories: each level holds a file descriptor.
+/// The maximum directory depth. It is limited because each level holds a file descriptor.
 pub const MAX_DEPTH: usize = 250;
-/// How names of a container are opened: no link is followed, and nobody is waited for.
+/// The flags for opening a container's files: symbolic links are not followed, and a FIFO does not block.
 pub const OPEN_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
 
-/// Writes everything below `root`. Says how many names had to be left out.
+/// Writes everything below `root` to `out` as a tar archive. Returns the number of skipped sockets, device nodes and reserved
+/// names.
 pub fn write_archive(root: &File, ids: Option<IdRange>, out: impl Write) -> Result<u64> {
     let ids = ids.map(|range| IdMap { first: range.first, count: range.count });
     let mut walk = Walk { out: Archive::new(out), ids, links: HashMap::new(), skipped: 0 };
@@ -49,16 +50,16 @@ pub fn write_archive(root: &File, ids: Option<IdRange>, out: impl Write) -> Resu
 struct Walk<W> {
     out: Archive<W>,
     ids: Option<IdMap>,
-    /// First name of each file that has several, by its number.
+    /// The first archived path of each hard-linked file, by inode number.
     links: HashMap<u64, Vec<u8>>,
     skipped: u64,
 }
 
-/// A name in an open directory.
+/// The location of one entry: an open directory and a file name in it.
 struct Location<'a> {
     dir: BorrowedFd<'a>,
     name: &'a OsStr,
-    /// From the root.
+    /// The path relative to the layer's root.
     path: Vec<u8>,
     depth: usize,
 }
@@ -69,7 +70,7 @@ impl Location<'_> {
         move |source| Error::Io { what: what.clone(), source }
     }
 
-    /// None when it is not there any more, or something else.
+    /// Opens the entry. Returns `None` if it was removed or replaced by another type of file.
     fn open(&self, kind: OFlag) -> Result<Option<OwnedFd>> {
         match openat(self.dir, self.name, OPEN_FLAGS | kind, Mode::empty()) {
             Ok(opened) => Ok(Some(opened)),
@@ -100,7 +101,7 @@ impl<W: Write> Walk<W> {
             Err(Errno::ENOENT) => return Ok(()),
             Err(error) => return Err(location.io_error("look at")(error.into())),
         };
-        // A name that means something else in layers.
+        // Skip names that start with `.wh.`, because a layer would interpret them as whiteouts.
         if !matches!(name::role(location.name.as_bytes()), Ok(Role::Ordinary)) {
             self.skipped += 1;
             return Ok(());
@@ -113,7 +114,7 @@ impl<W: Write> Walk<W> {
             SFlag::S_IFREG => self.add_file(location),
             SFlag::S_IFLNK => self.add_symlink(location, &stat),
             SFlag::S_IFIFO => self.add_header(location, EntryType::Fifo, &meta(location.path.clone(), &stat, self.ids)),
-            // Sockets belong to programs that run, and images may not bring devices.
+            // Sockets are useless without their process, and images may not contain device nodes.
             _ => {
                 self.skipped += 1;
                 Ok(())
@@ -125,7 +126,7 @@ impl<W: Write> Walk<W> {
         self.out.write_entry(kind, meta).map_err(location.io_error("hand on"))
     }
 
-    /// Hides the name in lower layers.
+    /// Writes a whiteout entry, which hides the file in lower layers.
     fn add_whiteout(&mut self, location: &Location<'_>) -> Result<()> {
         let (dir, last) = name::split(&location.path);
         let hidden = [b".wh.", last].concat();
@@ -147,7 +148,7 @@ impl<W: Write> Walk<W> {
         self.add_directory_contents(opened.as_fd(), &location.path, location.depth + 1)
     }
 
-    /// A further name of a file that has been written.
+    /// Writes a hard link if the same inode is already in the archive. Returns whether it did.
     fn add_hard_link(&mut self, location: &Location<'_>, stat: &FileStat) -> Result<bool> {
         if stat.st_nlink < 2 {
             return Ok(false);
@@ -223,7 +224,7 @@ fn meta(path: Vec<u8>, stat: &FileStat, ids: Option<IdMap>) -> Meta {
     }
 }
 
-/// Names in a directory, in order of their bytes.
+/// Returns the file names in a directory, sorted bytewise.
 pub fn sorted_names(dir: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
     let mut listing = Dir::openat(dir, ".", OPEN_FLAGS | OFlag::O_DIRECTORY, Mode::empty())?;
     let mut names = Vec::new();

@@ -1,8 +1,9 @@
-//! A new image out of one that is here and of what a container changed.
+//! Commits a container: creates an image from a stored base image and the container's writable layer.
 //!
-//! The writable layer is read as one stream in tar form, sorted, and taken in like a layer that came from elsewhere: hashed,
-//! compressed, and unpacked by the confined process. So what runs here is what others unpack, and nothing is trusted that a
-//! container wrote. Memory grows with the entries of one directory and with files of several names, not with size.
+//! The writable layer is streamed as a sorted tar archive and imported like any downloaded layer: it is hashed, compressed, and
+//! unpacked by the confined process. So this server runs the same files that other servers unpack, and nothing that a container
+//! wrote is trusted. Memory use grows with the number of entries in one directory and with the number of hard-linked files, not
+//! with file sizes.
 
 pub mod add_archive;
 pub mod build_layers;
@@ -27,12 +28,13 @@ use std::{
     path::Path,
 };
 
-/// Bytes handed to the reading side at once.
+/// The size of the write buffer for the archive pipe, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// What the changes are called in messages and progress.
+/// The name of the writable layer in errors and progress messages.
 const LAYER_DESCRIPTION: &str = "what the container changed";
 
-/// Makes the image.
+/// Creates an image from `base`, the writable layer `upper` and the configuration changes. Returns the base image if nothing
+/// changed.
 pub fn commit(work: &Work<'_>, base: &Digest, upper: Option<&Upper>, change: &ConfigChange) -> Result<LocalImage> {
     let store = work.store;
     let marker = store.marker(base).ok_or_else(|| Error::request(format!("{base} is not in this server's image store")))?;
@@ -56,21 +58,21 @@ pub fn commit(work: &Work<'_>, base: &Digest, upper: Option<&Upper>, change: &Co
     work.compose(&config, layers, parts)
 }
 
-/// The base's layers, which then stay until the work ends.
+/// Pins the base image's layers, so that they are not pruned until `work` is dropped.
 fn pin_layers(work: &Work<'_>, marker: &Marker) -> Result<Vec<Part>> {
     let present = marker.layers.iter().map(|l| work.pin_layer(&l.digest, &l.diff_id).map(Part::Present));
     let gone = || Error::Remote(format!("{} was just removed from this server's image store", marker.manifest));
     present.collect::<Option<_>>().ok_or_else(gone)
 }
 
-/// The base's layers as its manifest describes them, in OCI's words.
+/// Returns the layer descriptors from the base image's manifest, with OCI media types.
 fn layer_descriptors(store: &ContentStore, base: &Digest) -> Result<Vec<Descriptor>> {
     let what = format!("the manifest {base}");
     let manifest = Document::parse(&read_blob(store, base, MAX_MANIFEST)?, &what)?.manifest(&what)?;
     Ok(manifest.layers.into_iter().map(with_oci_media_type).collect())
 }
 
-/// Docker's names of the same forms.
+/// Converts a Docker layer media type to its OCI equivalent.
 fn with_oci_media_type(mut layer: Descriptor) -> Descriptor {
     if let Some(form) = layer.media_type.strip_prefix("application/vnd.docker.image.rootfs.diff.tar") {
         layer.media_type = match form {
@@ -96,7 +98,7 @@ fn is_empty(dir: &Path) -> Result<bool> {
     }
 }
 
-/// Takes the writable layer in: a thread writes it as an archive, this one reads that.
+/// Imports the writable layer. A second thread writes it to a pipe as a tar archive, while this thread reads the pipe.
 fn import_upper(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
     let root = File::open(&upper.path).map_err(io_error("open", &upper.path))?;
     let (archive, into) = io::pipe().map_err(|source| Error::Io { what: "cannot make a pipe".to_owned(), source })?;
@@ -119,7 +121,7 @@ fn import_upper(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
             report_skipped(work.progress, left_out);
             Ok(layer)
         }
-        // The writer could not go on because nobody read: why not is the reason for both.
+        // The writer got a broken pipe because the reader failed, so the reader's error is the cause.
         (Err(Error::Io { source, .. }), Err(error)) if source.kind() == io::ErrorKind::BrokenPipe => Err(error),
         (Err(error), _) | (Ok(_), Err(error)) => Err(error),
     }

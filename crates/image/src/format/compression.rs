@@ -1,4 +1,4 @@
-//! Compressed streams: told apart by their first bytes, and bounded in what they may become.
+//! Detects the compression of a stream from its magic bytes, decompresses it, and guards against decompression bombs.
 
 use crate::error::{Error, Result};
 use std::io::{self, BufRead, Read};
@@ -6,25 +6,26 @@ use std::io::{self, BufRead, Read};
 /// How a stream is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     Plain,
-    /// RFC 1952.
+    /// gzip (RFC 1952).
     Gzip,
-    /// RFC 8878.
+    /// Zstandard (RFC 8878).
     Zstd,
 }
 
-/// First bytes of formats that are known and not taken, with their names.
+/// The magic bytes and names of formats that are recognised but not supported.
 const UNSUPPORTED_FORMATS: [(&[u8], &str); 4] =
     [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2"), (b"PK\x03\x04", "zip"), (b"hsqs", "squashfs")];
 
 impl Compression {
-    /// From the first bytes (at least six, when there are so many).
+    /// Detects the compression from the first bytes of a stream. `head` needs at least six bytes, unless the stream is shorter.
     pub fn sniff(head: &[u8]) -> Result<Self> {
         if head.starts_with(&[0x1f, 0x8b]) {
             return Ok(Self::Gzip);
         }
-        // A frame, or one that is to be skipped (RFC 8878, section 3.1): tools put tables of contents there.
+        // Accept a normal frame or a skippable frame (RFC 8878, section 3.1). Some tools store a table of contents in skippable
+        // frames.
         if head.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) || matches!(head, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]) {
             return Ok(Self::Zstd);
         }
@@ -36,7 +37,7 @@ impl Compression {
         }
     }
 
-    /// Media type of a layer in this form (OCI image specification, layer).
+    /// Returns the OCI media type of a layer with this compression.
     pub const fn layer_type(self) -> &'static str {
         match self {
             Self::Plain => "application/vnd.oci.image.layer.v1.tar",
@@ -46,18 +47,19 @@ impl Compression {
     }
 }
 
-/// A stream as it was before it was compressed.
+/// A reader that decompresses a stream.
 pub enum Decoder<R: BufRead> {
-    /// Was not.
+    /// Passes an uncompressed stream through.
     Plain(R),
-    /// Any number of members.
+    /// Decodes gzip, including streams with several members.
     Gzip(Box<flate2::bufread::MultiGzDecoder<R>>),
-    /// Any number of frames; windows of at most 128 MiB (the format's recommended limit is 8, `--ultra` writes more).
+    /// Decodes any number of zstd frames with windows of up to 128 MiB. The format recommends at most 8 MiB, but `zstd --ultra`
+    /// uses more.
     Zstd(zstd::stream::read::Decoder<'static, R>),
 }
 
 impl<R: BufRead> Decoder<R> {
-    /// Of a stream that has been sniffed.
+    /// Creates a decoder for the format that [`Compression::sniff`] detected.
     pub fn new(reader: R, compression: Compression) -> io::Result<Self> {
         Ok(match compression {
             Compression::Plain => Self::Plain(reader),
@@ -66,7 +68,7 @@ impl<R: BufRead> Decoder<R> {
         })
     }
 
-    /// The compressed stream.
+    /// Returns a reference to the underlying compressed reader.
     pub fn get_ref(&self) -> &R {
         match self {
             Self::Plain(reader) => reader,
@@ -75,7 +77,7 @@ impl<R: BufRead> Decoder<R> {
         }
     }
 
-    /// The compressed stream, as far as it has been read.
+    /// Returns the underlying compressed reader at its current position.
     pub fn into_inner(self) -> R {
         match self {
             Self::Plain(reader) => reader,
@@ -95,7 +97,7 @@ impl<R: BufRead> Read for Decoder<R> {
     }
 }
 
-/// Fills the buffer unless the end comes first: decoders give small pieces.
+/// Reads until the buffer is full or the stream ends. A single `read` of a decoder often returns only a few bytes.
 pub(crate) fn read_full(from: &mut (impl Read + ?Sized), into: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while let Some(rest) = into.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -109,12 +111,13 @@ pub(crate) fn read_full(from: &mut (impl Read + ?Sized), into: &mut [u8]) -> io:
     Ok(filled)
 }
 
-/// Below this many unpacked bytes no ratio is suspicious.
+/// The compression ratio is checked only above this many unpacked bytes.
 const RATIO_CHECK_THRESHOLD: u64 = 1 << 30;
-/// Beyond that, most unpacked bytes for each compressed byte. File systems compress 2 to 10 times; gzip cannot exceed 1,032.
+/// The maximum ratio of unpacked to compressed bytes. Real file systems compress by a factor of 2 to 10, and gzip cannot exceed
+/// 1,032.
 const MAX_RATIO: u64 = 200;
 
-/// Refuses what unpacks to more than `limit`, or to far more than it was.
+/// Rejects an archive that unpacks to more than `limit` bytes, or whose compression ratio suggests a decompression bomb.
 pub fn check_unpacked_size(unpacked: u64, compressed: u64, limit: u64) -> Result<()> {
     if unpacked > limit {
         let limit = api::Bytes(limit);

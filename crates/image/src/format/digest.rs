@@ -1,11 +1,11 @@
-//! Digests: the one algorithm we store under, and readers and writers that compute it on the way.
+//! SHA-256 content digests, the only algorithm that the store uses, and a writer that computes one while streaming.
 
 use crate::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::{fmt, io, str::FromStr};
 
-/// `sha256:` and 64 lower-case hexadecimal digits (OCI image specification, descriptor, "Digests").
+/// A content digest: `sha256:` followed by 64 lower-case hexadecimal digits (OCI image specification, descriptor, "Digests").
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Digest(String);
@@ -14,17 +14,17 @@ const PREFIX: &str = "sha256:";
 const HEX_LEN: usize = 64;
 
 impl Digest {
-    /// Only the hexadecimal digits: safe as a file name.
+    /// Returns the hexadecimal digits without the `sha256:` prefix. They are safe to use as a file name.
     pub fn hex(&self) -> &str {
         self.0.get(PREFIX.len()..).unwrap_or_default()
     }
 
-    /// With the algorithm.
+    /// Returns the whole digest, including the `sha256:` prefix.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Of bytes in memory.
+    /// Computes the digest of `bytes`.
     pub fn compute(bytes: &[u8]) -> Self {
         let mut hash = Hasher::default();
         hash.update(bytes);
@@ -63,7 +63,7 @@ impl fmt::Display for Digest {
     }
 }
 
-/// A running digest with the number of bytes.
+/// Computes a digest incrementally and counts the bytes.
 #[derive(Clone, Default)]
 pub struct Hasher {
     hash: Sha256,
@@ -71,38 +71,37 @@ pub struct Hasher {
 }
 
 impl Hasher {
-    /// Takes in more.
+    /// Adds bytes to the hash.
     pub fn update(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.bytes += bytes.len() as u64;
     }
 
-    /// Bytes so far.
+    /// Returns the number of bytes hashed so far.
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The digest of all that went in so far.
+    /// Returns the digest of the bytes hashed so far, without consuming the hasher.
     pub fn peek(&self) -> Digest {
         self.clone().finish()
     }
 
-    /// The digest of all that went in.
+    /// Returns the digest of all hashed bytes.
     pub fn finish(self) -> Digest {
         Digest(format!("{PREFIX}{}", hex::encode(self.hash.finalize())))
     }
 }
 
-/// A writer that computes the digest of what passes.
+/// A writer that computes the digest of the bytes written through it.
 pub struct HashWriter<W> {
-    /// Where it goes.
+    /// The underlying writer.
     pub inner: W,
-    /// Of what went there.
+    /// The hash of the bytes written so far.
     pub hash: Hasher,
 }
 
 impl<W: io::Write> HashWriter<W> {
-    /// Nothing has passed yet.
     pub fn new(inner: W) -> Self {
         Self { inner, hash: Hasher::default() }
     }
@@ -125,7 +124,7 @@ mod tests {
 
     #[test]
     fn known_answer_and_form() {
-        // FIPS 180-2, appendix B.1.
+        // The test vector is from FIPS 180-2, appendix B.1.
         let abc = Digest::compute(b"abc");
         assert_eq!(abc.hex(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         assert_eq!(abc.as_str().parse::<Digest>().unwrap(), abc);

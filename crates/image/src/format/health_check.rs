@@ -1,4 +1,4 @@
-//! What an image says about how its health is found out: `Healthcheck` and `Shell`, Docker's additions to the configuration.
+//! Reads an image's health check from `Healthcheck` and `Shell`, Docker's extensions to the image configuration.
 
 use api::{
     Span,
@@ -6,18 +6,18 @@ use api::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Time between two tries, and that one may take, when the image does not say (Docker's Dockerfile reference, `HEALTHCHECK`).
+/// The default interval and timeout of a health check (Dockerfile reference, `HEALTHCHECK`).
 const DEFAULT_TIME: Span = Span::seconds(30);
-/// Failures in a row that make it unhealthy, likewise.
+/// Docker's default number of consecutive failures that mark a container unhealthy.
 const DEFAULT_RETRIES: u32 = 3;
-/// What runs a command that is a text, when the image has no shell of its own.
+/// The default shell for a `CMD-SHELL` health check, if the image configures none.
 const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
-/// As it stands in a configuration. Times are nanoseconds; 0, or less, where nothing was said.
+/// The `Healthcheck` object of an image configuration. Durations are in nanoseconds, and values of 0 or less mean unset.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Healthcheck {
-    /// `NONE`; or `CMD` and words; or `CMD-SHELL` and a text.
+    /// The test: `["NONE"]`, `["CMD", args…]` or `["CMD-SHELL", command]`.
     test: Option<Vec<String>>,
     interval: i64,
     timeout: i64,
@@ -28,7 +28,7 @@ pub struct Healthcheck {
 }
 
 impl Healthcheck {
-    /// The check it means. None: there is none, or it turns that of the image below off.
+    /// Converts this to a Roost health check. `None` if there is no test, or if it disables the base image's check.
     pub fn to_health_check(&self, shell: &[String]) -> Option<HealthCheck> {
         let (form, words) = self.test.as_deref()?.split_first()?;
         let command = match form.as_str() {
@@ -51,7 +51,8 @@ impl Healthcheck {
     }
 }
 
-/// The check that a recipe of ours wrote into a label, since `Healthcheck` knows commands only: `tcp 80`, `http 80 /path`, `grpc 80 service`.
+/// Parses a health check from the label that a recipe writes: `tcp 80`, `http 80 /path` or `grpc 80 service`. A label is needed
+/// because `Healthcheck` supports only commands.
 pub fn parse_label(text: &str) -> Option<HealthCheck> {
     let mut words = text.splitn(3, ' ');
     let (form, port, path) = (words.next()?, words.next()?.parse().ok()?, words.next());
@@ -64,7 +65,7 @@ pub fn parse_label(text: &str) -> Option<HealthCheck> {
     (port > 0).then(|| HealthCheck::new(probe))
 }
 
-/// At least a millisecond, which is the shortest time there is here.
+/// Converts nanoseconds to a `Span` of at least one millisecond, the type's resolution. `None` if the value is not positive.
 fn span(nanoseconds: i64) -> Option<Span> {
     u64::try_from(nanoseconds).ok().filter(|time| *time > 0).map(|time| Span((time / 1_000_000).max(1)))
 }

@@ -1,4 +1,4 @@
-//! By which steps an image was made, as its configuration tells.
+//! Reads an image's build history from its configuration.
 
 use crate::{
     error::Result,
@@ -32,7 +32,7 @@ struct Line {
     empty_layer: bool,
 }
 
-/// The steps of an image that is here, the last one first.
+/// Returns the build steps of a stored image, newest first.
 pub fn history(store: &ContentStore, digest: &Digest) -> Result<Vec<HistoryEntry>> {
     let what = "the image";
     let manifest = Document::parse(&store.read(digest, MAX_MANIFEST)?, what)?.manifest(what)?;
@@ -41,7 +41,7 @@ pub fn history(store: &ContentStore, digest: &Digest) -> Result<Vec<HistoryEntry
     Ok(steps(config.history, sizes))
 }
 
-/// Each step with the size of its layer. A layer that no step tells of has one of its own.
+/// Pairs each history line with the size of its layer, newest first. A layer without a history line gets an empty entry.
 fn steps(lines: Vec<Line>, mut sizes: impl Iterator<Item = u64>) -> Vec<HistoryEntry> {
     let entry = |line: Line, size| HistoryEntry {
         line: HistoryLine { created: Timestamp::parse(&line.created), created_by: line.created_by, comment: line.comment },

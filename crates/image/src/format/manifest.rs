@@ -1,5 +1,5 @@
-//! Manifests, indexes and configurations as written by OCI and Docker tools: the parts we use, read leniently (`null` for an
-//! empty list is common), written strictly.
+//! OCI and Docker manifests, indexes and image configurations, limited to the fields that Roost uses. Parsing is lenient (`null`
+//! for an empty list is common), and output is strict.
 
 use crate::{
     error::{Error, Result},
@@ -15,64 +15,65 @@ use api::{
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Largest manifest or index taken: the limit registries use.
+/// The maximum size of a manifest or index, in bytes. Registries use the same limit.
 pub const MAX_MANIFEST: u64 = 4 << 20;
-/// Largest configuration taken.
+/// The maximum size of an image configuration, in bytes.
 pub const MAX_CONFIG: u64 = 8 << 20;
-/// Most layers: overlay takes 500 lower directories (fs/overlayfs/params.h, OVL_MAX_STACK).
+/// The maximum number of layers. overlayfs supports 500 lower directories (`OVL_MAX_STACK` in fs/overlayfs/params.h).
 pub const MAX_LAYERS: usize = 500;
 
-/// Label of an image's configuration that says which kind of container it is for: `system`, else an application.
+/// The image label that selects the container kind. `system` means a system container, and anything else an application
+/// container.
 pub const KIND_LABEL: &str = "roost.kind";
 const SYSTEM: &str = "system";
-/// Label that a recipe gives an image whose check is no command.
+/// The image label in which a recipe stores a TCP, HTTP or gRPC health check.
 const CHECK_LABEL: &str = "roost.check";
 
-/// Media types of this crate's own manifests (OCI image specification).
+/// The media type of an OCI image manifest, which is the type that this crate writes.
 pub const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
-/// Of configurations.
+/// The media type of an OCI image configuration.
 pub const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
-/// Of configurations of images, by whomever.
+/// The media types of image configurations: OCI's and Docker's.
 pub const CONFIG_TYPES: [&str; 2] = [CONFIG_TYPE, "application/vnd.docker.container.image.v1+json"];
-/// Of indexes.
+/// The media type of an OCI image index.
 pub const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 
-/// Content somewhere else.
+/// An OCI descriptor: a reference to a blob or manifest by digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// What it is.
+    /// The media type of the referenced content.
     #[serde(default)]
     pub media_type: String,
-    /// Which.
+    /// The digest of the referenced content.
     pub digest: Digest,
-    /// Bytes.
+    /// The size of the referenced content, in bytes.
     pub size: u64,
-    /// For which machines.
+    /// The platform of the referenced manifest, in an index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform: Option<Platform>,
-    /// Whatever its makers wrote.
+    /// Arbitrary metadata from the image's author.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
 impl Descriptor {
-    /// Of content with nothing more to say about it.
+    /// Creates a descriptor without a platform or annotations.
     pub fn new(media_type: &str, digest: Digest, size: u64) -> Self {
         Self { media_type: media_type.to_owned(), digest, size, platform: None, annotations: BTreeMap::new() }
     }
 }
 
-/// A kind of machine.
+/// The CPU architecture and operating system that an image is built for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Platform {
-    /// `amd64`, `arm64`.
+    /// The CPU architecture, such as `amd64` or `arm64`.
     #[serde(default)]
     pub architecture: String,
-    /// `linux`.
+    /// The operating system, such as `linux`.
     #[serde(default)]
     pub os: String,
-    /// `v7`, `v3`; empty for the baseline of the architecture.
+    /// The CPU variant, such as `v7` or `v3`. Empty for the architecture's baseline.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub variant: String,
     /// Features that the operating system must have. A Linux server claims none.
@@ -81,14 +82,14 @@ pub struct Platform {
 }
 
 impl Platform {
-    /// How well it suits a Linux machine: 0 is best, and `None` means that the machine cannot run it.
+    /// Ranks how well this platform suits a Linux machine. 0 is best, and `None` means that the machine cannot run it.
     fn rank(&self, machine: &image::Platform) -> Option<u32> {
         machine
             .rank(&image::Platform::new(&self.architecture, &self.variant))
             .filter(|_| is_linux(&self.os) && self.os_features.is_empty())
     }
 
-    /// Its name in messages, which leaves out Linux: `arm/v7`, `windows/amd64`.
+    /// Formats the platform for messages, omitting `linux`: `arm/v7`, `windows/amd64`.
     fn name(&self) -> String {
         let os = if is_linux(&self.os) { "" } else { &self.os };
         let parts: Vec<&str> = [os, &self.architecture, &self.variant].into_iter().filter(|part| !part.is_empty()).collect();
@@ -105,27 +106,27 @@ fn is_linux(os: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Document {
-    /// 2.
+    /// The schema version. Only 2 is supported.
     pub schema_version: u32,
-    /// What it is.
+    /// The media type that the document declares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
-    /// The configuration, of a manifest.
+    /// The image configuration. Set only in a manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<Descriptor>,
-    /// Layers, of a manifest, lowest first.
+    /// The layers, lowest first. Set only in a manifest.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub layers: Vec<Descriptor>,
-    /// Manifests, of an index.
+    /// The manifests of an index. Empty in a manifest.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<Descriptor>,
-    /// What it describes, when that is no image.
+    /// The type of the artifact, if the document does not describe an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// The manifest it is about.
+    /// The manifest that this document refers to, for example as its signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Descriptor>,
-    /// Whatever its makers wrote.
+    /// Arbitrary metadata from the document's author.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
@@ -133,14 +134,14 @@ pub struct Document {
 /// A manifest: a configuration and layers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// The configuration.
+    /// The descriptor of the image configuration.
     pub config: Descriptor,
-    /// Lowest first.
+    /// The descriptors of the layers, lowest first.
     pub layers: Vec<Descriptor>,
 }
 
 impl Document {
-    /// Reads one. `what` is for the message.
+    /// Parses a manifest or index. `what` names it in errors.
     pub fn parse(bytes: &[u8], what: &str) -> Result<Self> {
         let document: Self = parse(bytes, what)?;
         match document.schema_version {
@@ -149,7 +150,7 @@ impl Document {
         }
     }
 
-    /// As the manifest of one image.
+    /// Converts the document to an image manifest. Fails without a configuration, or with an unsupported number of layers.
     pub fn manifest(self, what: &str) -> Result<Manifest> {
         let Some(config) = self.config else {
             return Err(Error::content(format!("{what} is no image manifest: it has no configuration")));
@@ -160,12 +161,12 @@ impl Document {
         Ok(Manifest { config, layers: self.layers })
     }
 
-    /// Bytes of a manifest of these parts.
+    /// Serialises an OCI manifest with this configuration and these layers.
     pub fn write(config: Descriptor, layers: Vec<Descriptor>) -> Result<Vec<u8>> {
         write(&Self { config: Some(config), layers, ..Self::new(MANIFEST_TYPE) })
     }
 
-    /// One that names nothing yet.
+    /// Creates an empty document with this media type.
     pub fn new(media_type: &str) -> Self {
         Self {
             schema_version: 2,
@@ -179,32 +180,32 @@ impl Document {
         }
     }
 
-    /// Everything it names that it consists of.
+    /// Returns the descriptors of the configuration, layers and child manifests. The `subject` is not included.
     pub fn descriptors(&self) -> impl Iterator<Item = &Descriptor> {
         self.config.iter().chain(&self.layers).chain(&self.manifests)
     }
 }
 
-/// What an attestation of a build is marked with (BuildKit, "Image attestation storage").
+/// The annotation that marks a build attestation (BuildKit, "Image attestation storage").
 const ATTESTATION_ANNOTATION: &str = "vnd.docker.reference.type";
-/// Platform of what is no image.
+/// The architecture and operating system of index entries that are not images.
 const UNKNOWN: &str = "unknown";
 
 impl Descriptor {
-    /// Whether it is about an image rather than one: where it comes from, what is in it.
+    /// Whether the entry is an attestation, such as provenance or an SBOM, rather than an image.
     pub fn is_attestation(&self) -> bool {
         let nowhere = self.platform.as_ref().is_some_and(|p| p.architecture == UNKNOWN || p.os == UNKNOWN);
         nowhere || self.annotations.contains_key(ATTESTATION_ANNOTATION)
     }
 
-    /// Whether it says that it is for this machine.
+    /// Whether the entry declares a platform that this server can run.
     pub fn matches_platform(&self) -> bool {
         self.platform.as_ref().is_some_and(|platform| platform.rank(&image::Platform::current()).is_some())
     }
 }
 
-/// The entry of an index for this machine: the best platform that it runs, else the only one that names none. An image may have several
-/// names there, and attestations beside it.
+/// Chooses the index entry for this server: the best platform that it can run, or else the only entry without a platform.
+/// Attestations and further names of the same image are ignored.
 pub fn choose<'a>(manifests: &'a [Descriptor], what: &str) -> Result<&'a Descriptor> {
     let mut seen = BTreeSet::new();
     let images: Vec<&Descriptor> = manifests.iter().filter(|d| !d.is_attestation() && seen.insert(&d.digest)).collect();
@@ -241,33 +242,33 @@ pub fn architecture() -> &'static str {
 /// An image's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Configuration {
-    /// `amd64`.
+    /// The CPU architecture, such as `amd64`.
     #[serde(default)]
     pub architecture: String,
-    /// `linux`.
+    /// The operating system, such as `linux`.
     #[serde(default)]
     pub os: String,
-    /// How to run it.
+    /// The settings for running the image.
     #[serde(default, deserialize_with = "nullable")]
     pub config: Execution,
-    /// What it consists of.
+    /// The image's layers.
     pub rootfs: RootFs,
 }
 
-/// Layers by the digests of their uncompressed archives.
+/// An image's layers, identified by the digests of their uncompressed archives.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RootFs {
-    /// `layers`.
+    /// The root file system type, always `layers`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Lowest first.
+    /// The digests of the uncompressed layers, lowest first.
     #[serde(default, deserialize_with = "nullable")]
     pub diff_ids: Vec<Digest>,
 }
 
 type Set = BTreeMap<String, serde_json::Value>;
 
-/// How to run an image.
+/// The settings for running an image: the `config` object of its configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Execution {
@@ -295,11 +296,11 @@ pub struct Execution {
     shell: Vec<String>,
 }
 
-/// Where programs are looked for in an image that does not say (Debian's default for root).
+/// The `PATH` of an image that is created from a root file system. It is Debian's default for root.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 impl Configuration {
-    /// Reads one and checks it against the number of layers.
+    /// Parses a configuration and checks that it lists the manifest's number of layers.
     pub fn parse(bytes: &[u8], layers: usize) -> Result<Self> {
         let config: Self = parse(bytes, "the image's configuration")?;
         if config.rootfs.diff_ids.len() != layers {
@@ -309,7 +310,7 @@ impl Configuration {
         Ok(config)
     }
 
-    /// Refuses an image for other machines. `what` is for the message.
+    /// Rejects an image that this server's platform cannot run. `what` names it in the error.
     pub fn check_platform(&self, what: &str) -> Result<()> {
         let (os, machine, here) = (self.os.as_str(), self.architecture.as_str(), architecture());
         if is_linux(os) && (machine.is_empty() || image::Platform::current().can_run(&image::Platform::new(machine, ""))) {
@@ -319,7 +320,7 @@ impl Configuration {
         Err(Error::content(format!("{what} is for {os} on {machine}, and this server is linux on {here}")))
     }
 
-    /// Of a root file system with one layer: a system that runs its own init, or a program.
+    /// Creates the configuration of a single-layer image from a root file system.
     pub fn for_rootfs(kind: ContainerKind, command: &[String], diff_id: Digest) -> Self {
         let labels = match kind {
             ContainerKind::System => BTreeMap::from([(KIND_LABEL.to_owned(), SYSTEM.to_owned())]),
@@ -333,7 +334,7 @@ impl Configuration {
         }
     }
 
-    /// As the cluster knows it.
+    /// Converts the configuration to the API's `ImageConfig`.
     pub fn summary(&self) -> ImageConfig {
         let e = &self.config;
         let kind = match e.labels.get(KIND_LABEL).map(String::as_str) {
@@ -360,17 +361,17 @@ impl Configuration {
     }
 }
 
-/// Reads JSON. `what` is for the message.
+/// Parses JSON. `what` names the document in errors.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|e| Error::content(format!("{what} is malformed: {e}")))
 }
 
-/// Writes JSON, always the same for the same value.
+/// Serialises a value as JSON. The output is deterministic.
 pub fn write<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     serde_json::to_vec(value).map_err(|e| Error::content(format!("cannot write as JSON: {e}")))
 }
 
-/// `null` for what is empty, as Go writes it.
+/// Deserialises `null` as the default value, because Go writes empty lists and maps as `null`.
 pub fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }

@@ -1,17 +1,17 @@
-//! Names in archives and requests: which are taken, and what whiteouts mean.
+//! Validates archive paths, package names and release names, and classifies whiteout entries.
 
 use api::error::sanitise_message;
 
-/// What the last part of a path in a layer means (OCI image specification, layer, "Whiteouts").
+/// The meaning of a file name in a layer (OCI image specification, layer, "Whiteouts").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role<'a> {
-    /// An entry like any other.
+    /// A normal entry.
     Ordinary,
-    /// This name of lower layers is hidden.
+    /// A whiteout, which hides the file with this name in lower layers.
     Whiteout(&'a [u8]),
-    /// Everything of lower layers in this directory is hidden.
+    /// An opaque marker, which hides the directory's contents in lower layers.
     Opaque,
-    /// Bookkeeping of another union file system (aufs): left out.
+    /// Internal metadata of the aufs union file system, which is skipped.
     Bookkeeping,
 }
 
@@ -19,7 +19,7 @@ const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
 const RESERVED: &[u8] = b".wh..wh.";
 
-/// What a name in a layer means. A whiteout of nothing, or of `.` or `..`, is an error.
+/// Classifies a file name in a layer. A whiteout of an empty name, `.` or `..` is an error.
 pub fn role(name: &[u8]) -> Result<Role<'_>, String> {
     match name.strip_prefix(WHITEOUT) {
         None => Ok(Role::Ordinary),
@@ -32,8 +32,8 @@ pub fn role(name: &[u8]) -> Result<Role<'_>, String> {
     }
 }
 
-/// A path in an archive without empty parts and single dots, slashes between: empty for the root. A leading slash means the
-/// archive's own root. One with `..` climbs out, or could, and is an error.
+/// Normalises an archive path by removing empty and `.` components. The root becomes the empty path, and a leading slash means
+/// the archive's root. A path with `..` or a NUL byte is an error.
 pub fn clean(path: &[u8]) -> Result<Vec<u8>, String> {
     if path.contains(&0) {
         return Err(sanitise_message(format!("entry {} has a name with a zero byte", path.escape_ascii())));
@@ -49,7 +49,7 @@ pub fn clean(path: &[u8]) -> Result<Vec<u8>, String> {
     Ok(parts.join(&b'/'))
 }
 
-/// A clean path as directory and last part.
+/// Splits a normalised path into its directory and file name.
 pub fn split(clean: &[u8]) -> (&[u8], &[u8]) {
     match clean.iter().rposition(|b| *b == b'/') {
         Some(slash) => (clean.get(..slash).unwrap_or_default(), clean.get(slash + 1..).unwrap_or_default()),
@@ -57,14 +57,14 @@ pub fn split(clean: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
-/// Whether this can be a package (Debian Policy 5.6.1), so that it can stand in an argument.
+/// Whether `name` is a valid package name (Debian Policy 5.6.1), and so is safe in a command argument.
 pub fn is_package(name: &str) -> bool {
     (2..=100).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "+-.".contains(c))
 }
 
-/// Whether this can be the code name of a release: `bookworm`, `jammy`.
+/// Whether `name` has the form of a release code name, such as `bookworm` or `jammy`.
 pub fn is_release(name: &str) -> bool {
     (2..=40).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_lowercase())

@@ -1,4 +1,5 @@
-//! A docker archive (`docker save`): manifest.json names a configuration and layers, uncompressed as a rule.
+//! Imports a Docker archive (`docker save`). Its `manifest.json` lists each image's configuration and layers, which are usually
+//! uncompressed.
 
 use super::{ImageLimit, spool::Files};
 use crate::{
@@ -22,12 +23,12 @@ struct ManifestEntry {
     config: String,
     #[serde(default, deserialize_with = "manifest::nullable")]
     layers: Vec<String>,
-    /// What it is called.
+    /// The image's names.
     #[serde(default, deserialize_with = "manifest::nullable")]
     repo_tags: Vec<String>,
 }
 
-/// The images of this archive.
+/// Imports all images that the archive's `manifest.json` lists.
 pub fn import_images(work: &Work<'_>, files: &Files<'_>, manifest: &Path, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
     let what = files.what;
     let named = format!("manifest.json of {what}");
@@ -73,7 +74,7 @@ fn import_layer(work: &Work<'_>, path: &Path, wanted: &Expected<'_>) -> Result<L
     let file = File::open(path).map_err(io_error("open", path))?;
     let keep = match Compression::sniff(head.get(..read).unwrap_or_default())? {
         Compression::Plain => BlobMode::Compressed,
-        // Copied rather than moved: a layer may occur twice.
+        // The file is copied, not moved, because a layer may occur twice.
         _ => BlobMode::Verbatim,
     };
     layer::import_layer(work, file, wanted, keep)

@@ -1,5 +1,5 @@
-//! Takes in one layer in one pass: the bytes as they come are hashed and kept, what they unpack to is hashed and handed to
-//! the confined process.
+//! Imports one layer in a single pass. The raw bytes are hashed and stored as a blob, while the decompressed bytes are hashed and
+//! streamed to the confined unpack process.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -22,37 +22,37 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Pieces that are read, hashed and handed on.
+/// The size of the read buffers, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Bytes between two lines of progress.
+/// The number of bytes between two progress reports.
 const PROGRESS_STEP: u64 = 4 << 20;
-/// Level for archives that came uncompressed: the fastest that still halves a base system.
+/// The zstd level for archives that arrive uncompressed. It is the fastest level that still halves the size of a base system.
 const ZSTD_LEVEL: i32 = 1;
 
-/// What is known about a layer before it comes.
+/// The expected properties of a layer, against which the import verifies it.
 #[derive(Clone, Copy, Default)]
 pub struct Expected<'a> {
-    /// What it is called in messages and progress.
+    /// The layer's name in errors and progress messages.
     pub what: &'a str,
-    /// Of the bytes as they come.
+    /// The digest of the raw input bytes.
     pub digest: Option<&'a Digest>,
-    /// Their number.
+    /// The size of the raw input, in bytes.
     pub size: Option<u64>,
-    /// Of the uncompressed archive.
+    /// The digest of the uncompressed archive.
     pub diff_id: Option<&'a Digest>,
 }
 
-/// What becomes the blob.
+/// How the layer's blob is produced from the input.
 pub enum BlobMode {
-    /// The bytes as they come.
+    /// Store a copy of the input unchanged.
     Verbatim,
-    /// They are in this file already.
+    /// Use this file, which already contains the input.
     InPlace(PathBuf),
-    /// They come uncompressed and are compressed.
+    /// The input is uncompressed. Store it compressed with zstd.
     Compressed,
 }
 
-/// Takes in a layer.
+/// Verifies a layer and unpacks it in the staging directory.
 pub fn import_layer(work: &Work<'_>, input: impl Read, expected: &Expected<'_>, mode: BlobMode) -> Result<Layer> {
     let (copy, blob) = match &mode {
         BlobMode::Verbatim => work.staging.create().map(|(path, file)| (Some(file), path))?,
@@ -82,7 +82,8 @@ pub fn import_layer(work: &Work<'_>, input: impl Read, expected: &Expected<'_>, 
     Ok(Layer { digest, size, diff_id, compression, blob, dir, summary })
 }
 
-/// Reads the source: hashes, copies, counts, tells, and remembers why it failed.
+/// Wraps the raw input to hash it, copy it to the blob and report progress. It also records the first error, which the decoder
+/// would otherwise obscure.
 struct Meter<'a, R> {
     inner: io::Take<R>,
     copy: Option<File>,
@@ -112,7 +113,7 @@ impl<R: Read> Meter<'_, R> {
         Ok(n)
     }
 
-    /// Reads what is left, for the digest.
+    /// Reads the rest of the input, so that the digest covers all of it.
     fn drain(&mut self) -> Result<()> {
         let mut piece = vec![0; BUFFER_BYTES];
         while self.fill(&mut piece)? > 0 {}
@@ -123,7 +124,7 @@ impl<R: Read> Meter<'_, R> {
         self.failed.unwrap_or_else(|| Error::Remote(error.to_string()))
     }
 
-    /// Whether all of it came, unchanged.
+    /// Checks the input against the expected size and digest.
     fn verify(&self) -> Result<()> {
         let (what, came) = (self.expected.what, self.hash.bytes());
         match self.expected.size {
@@ -152,14 +153,14 @@ impl<R: Read> Read for Meter<'_, R> {
     }
 }
 
-/// Tells how far a transfer is.
+/// Reports the progress of a transfer.
 pub fn report_progress(progress: Progress<'_>, what: &str, done: u64, total: u64) {
     progress(ImageProgress::Fetching { what: what.to_owned(), done, total });
 }
 
 type Encoder = zstd::stream::write::Encoder<'static, HashWriter<File>>;
 
-/// The unpacked side of one pass.
+/// The consumer of the decompressed bytes. It hashes them, feeds the unpack helper, and optionally recompresses them.
 struct UnpackPass<'a> {
     work: &'a Work<'a>,
     helper: Helper,
@@ -170,15 +171,15 @@ struct UnpackPass<'a> {
     by_disk: bool,
 }
 
-/// Why pumping stopped.
+/// The reason why `UnpackPass::pump` stopped.
 enum Stop {
-    /// The archive is at its end.
+    /// The archive ended.
     End,
-    /// It cannot be decompressed.
+    /// The input cannot be decompressed.
     Undecodable(io::Error),
     /// The helper stopped reading.
     Helper,
-    /// It must not go on.
+    /// A size limit was exceeded, or the data could not be written.
     Refused(Error),
 }
 
@@ -221,7 +222,7 @@ impl<'a> UnpackPass<'a> {
         self.helper.feed(piece)
     }
 
-    /// What came of it: of several reasons for a failure, the one that explains the others.
+    /// Completes the pass and verifies the digests. If there are several errors, the root cause is returned.
     fn finish<R: Read>(self, stop: Stop, meter: &mut Meter<'_, R>) -> Result<PassOutput> {
         if let Some(error) = meter.failed.take() {
             return Err(error);
@@ -237,7 +238,7 @@ impl<'a> UnpackPass<'a> {
             Stop::Undecodable(e) => Err(Error::content(format!("{what} is damaged: it cannot be decompressed: {e}"))),
             _ => self.helper.finish().and_then(|outcome| outcome_to_result(outcome, what, self.by_disk, self.work)),
         };
-        // Bytes that are not those that were promised explain whatever else went wrong with them.
+        // A wrong size or digest explains any other content error, so check for those first.
         if outcome.is_ok() || matches!(&outcome, Err(Error::Content(_))) && meter.expected.digest.is_some() {
             meter.drain()?;
             meter.verify()?;
@@ -254,7 +255,7 @@ impl<'a> UnpackPass<'a> {
     }
 }
 
-/// What headers and padding of an archive may add to the bytes of its files before it counts as too much.
+/// The allowance for tar headers and padding, in bytes, on top of the limit for file contents.
 const ARCHIVE_OVERHEAD: u64 = 256 << 20;
 
 fn encoder(path: &Path) -> Result<Encoder> {

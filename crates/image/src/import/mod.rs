@@ -1,4 +1,4 @@
-//! Takes in an archive: which of the three forms it has is seen from its first entry.
+//! Imports an archive: an OCI layout, a Docker archive or a root file system. The format is detected from the first entry.
 
 mod docker;
 pub mod layer;
@@ -21,16 +21,16 @@ use api::image::{ImageProgress, LocalImage, normalise};
 use driver::image::{LoadedImage, Progress};
 use std::io::{BufReader, Cursor, Read};
 
-/// Bytes looked at to tell forms apart: enough for the first entry of any archive, however compressed.
+/// The number of bytes read to detect the format. This covers the first entry of any archive, with any compression.
 const PEEK_BYTES: usize = 256 << 10;
 
-/// Takes in an archive of one image.
+/// Imports an archive that contains exactly one image.
 pub fn import(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage> {
     let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::One)?;
     all.pop().map(|one| one.image).ok_or_else(|| Error::content(format!("{name} holds no image")))
 }
 
-/// Takes in every image of an archive. One without a name gets `name`.
+/// Imports every image in an archive. Images without a name are named after `name`.
 pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
     let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::All)?;
     let single = all.len() == 1;
@@ -44,7 +44,7 @@ pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: 
     Ok(all)
 }
 
-/// How many images of an archive are taken.
+/// How many images an archive may contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ImageLimit {
     One,
@@ -88,7 +88,7 @@ fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, limit: Im
     }
 }
 
-/// Whether the first entry that is not the root is one of an OCI layout or docker archive.
+/// Whether the first entry, apart from the root directory, belongs to an OCI layout or a Docker archive.
 fn has_layout_entry(head: &[u8], compression: Compression, name: &str) -> Result<bool> {
     let decoder = Decoder::new(head, compression).map_err(|e| Error::content(format!("{name}: {e}")))?;
     let mut walker = Walker::new(decoder);
@@ -109,7 +109,7 @@ fn has_layout_entry(head: &[u8], compression: Compression, name: &str) -> Result
     }
 }
 
-/// Names that layouts and docker archives begin with and root file systems do not.
+/// Whether the path is typical of an OCI layout or a Docker archive, as opposed to a root file system.
 fn is_layout_path(path: &[u8]) -> bool {
     let text = String::from_utf8_lossy(path);
     let first = text.split('/').next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! An OCI image layout (OCI image specification, layout) from an archive.
+//! Imports an archive that contains an OCI image layout (OCI image specification, layout).
 
 use super::{ImageLimit, spool::Files};
 use crate::{
@@ -22,7 +22,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Annotation in which Docker and containerd name an image in full.
+/// The annotation in which Docker and containerd store an image's full name.
 const IMAGE_NAME: &str = "io.containerd.image.name";
 
 impl Files<'_> {
@@ -45,7 +45,7 @@ impl Source for Files<'_> {
     }
 }
 
-/// The images of this layout, each for this machine.
+/// Imports the layout's images, choosing the variant for this server's platform.
 pub fn import_images(work: &Work<'_>, files: &Files<'_>, index: &Path, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
     let named = format!("index.json of {}", files.what);
     let index = Document::parse(&Files::read(index, MAX_MANIFEST, &named)?, &named)?;
@@ -54,13 +54,13 @@ pub fn import_images(work: &Work<'_>, files: &Files<'_>, index: &Path, limit: Im
     listed.into_iter().map(|(names, start)| Ok(LoadedImage { names, image: import_image(work, files, start)? })).collect()
 }
 
-/// Which images an index names, by what they are called. One that is there for several kinds of machines is one.
+/// Returns the images in an index, each with its names. The platform variants of one name count as one image.
 fn list_images(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>, Descriptor)>> {
     let mut called: BTreeMap<_, Vec<Descriptor>> = BTreeMap::new();
     let fits = manifests.iter().any(Descriptor::matches_platform);
     for one in manifests.iter().filter(|one| !one.is_attestation() && (!fits || one.matches_platform())) {
         let name = name(one);
-        // What has neither name nor machine is an image of its own.
+        // An entry without a name and a platform is a separate image.
         let alone = (name.is_none() && one.platform.is_none()).then(|| one.digest.clone());
         called.entry((name, alone)).or_default().push(one.clone());
     }
@@ -78,7 +78,8 @@ fn list_images(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>,
     Ok(all)
 }
 
-/// What an image is called, without the registry that everybody means. A bare tag names nothing.
+/// Returns the image name from a descriptor's annotations, without the default `docker.io` prefix. A bare tag does not count as a
+/// name.
 fn name(descriptor: &Descriptor) -> Option<String> {
     let named = [IMAGE_NAME, REF_NAME].iter().find_map(|key| descriptor.annotations.get(*key))?;
     let short = ["docker.io/library/", "docker.io/"].iter().find_map(|registry| named.strip_prefix(registry));
@@ -118,7 +119,7 @@ mod tests {
         };
         let ours = Some(manifest::architecture());
         let web = (IMAGE_NAME, "docker.io/library/web:1");
-        // One of them for other machines.
+        // One of the two entries is for another platform.
         assert_eq!(names(&[one('a', Some("s390x"), &[web]), one('b', ours, &[web])]), [["web:1"]]);
         assert_eq!(names(&[one('a', None, &[web]), one('b', None, &[(REF_NAME, "db:2")])]), [["db:2"], ["web:1"]]);
         assert_eq!(names(&[one('a', None, &[web]), one('a', None, &[(REF_NAME, "db:2")])]), [["db:2", "web:1"]]);

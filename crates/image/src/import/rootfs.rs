@@ -1,4 +1,4 @@
-//! A root file system as an image of one layer.
+//! Imports a root file system as a single-layer image.
 
 use crate::{
     error::{Error, Result},
@@ -9,20 +9,21 @@ use crate::{
 use api::{image::LocalImage, spec::ContainerKind};
 use std::io::Read;
 
-/// What an image without an init and without a command runs.
+/// The command of an image that has no init system and for which no command was given.
 const DEFAULT_COMMAND: &str = "/bin/sh";
 
-/// Takes in the file system.
+/// Imports the tar archive of a root file system as a layer.
 pub fn import_layer(work: &Work<'_>, input: impl Read, name: &str, keep: BlobMode) -> Result<Layer> {
     let layer = layer::import_layer(work, input, &Expected { what: name, ..Expected::default() }, keep)?;
-    // Nothing else says how long it should be: cut between two entries it would look whole.
+    // The expected size is unknown, so only the end marker reveals an archive that was cut between two entries.
     if !layer.summary.marked_end {
         return Err(Error::content(format!("{name}: archive is truncated: its end marker is missing")));
     }
     Ok(layer)
 }
 
-/// Makes the image. Without `command` it is a system when it holds an init, else it runs a shell.
+/// Creates the image from the layer. Without `command`, it is a system image if the layer has an init system, and otherwise runs
+/// a shell.
 pub fn create_image(work: &Work<'_>, layer: Layer, command: &[String]) -> Result<LocalImage> {
     let shell = [DEFAULT_COMMAND.to_owned()];
     let (kind, command) = match (command, layer.summary.init) {

@@ -1,4 +1,4 @@
-//! Files of an archive in the staging directory, for forms that must be read in another order than they come.
+//! Spools an archive's files to the staging directory, for formats that cannot be processed in stream order.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -14,24 +14,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Most files of a layout or docker archive: some for each of 500 layers.
+/// The maximum number of files in an OCI layout or Docker archive. It allows several files for each of 500 layers.
 const MAX_FILES: usize = 4096;
 const BUFFER_BYTES: usize = 256 << 10;
 const PROGRESS_STEP: u64 = 16 << 20;
-/// Longest chain of links between files followed.
+/// The maximum length of a chain of links that is followed.
 const MAX_LINKS: usize = 8;
 
-/// Files of an archive by their names in it.
+/// The spooled files of an archive, indexed by their paths in the archive.
 pub struct Files<'a> {
-    /// What the archive is called.
+    /// The archive's name, for messages.
     pub what: &'a str,
     files: BTreeMap<String, PathBuf>,
-    /// Links to other files: old docker archives have one for each layer that occurs again.
+    /// Link targets by link name. Old Docker archives use a link for each repeated layer.
     links: BTreeMap<String, String>,
 }
 
 impl Files<'_> {
-    /// The file of that name, where it is now.
+    /// Returns the staging path of the archive entry `name`, following links.
     pub fn get(&self, name: &str) -> Option<&Path> {
         let mut name = clean(name.as_bytes()).ok()?;
         for _ in 0..MAX_LINKS {
@@ -43,7 +43,7 @@ impl Files<'_> {
         self.files.get(&name).map(PathBuf::as_path)
     }
 
-    /// The content of a small file.
+    /// Reads a file of at most `limit` bytes. `what` names it in errors.
     pub fn read(path: &Path, limit: u64, what: &str) -> Result<Vec<u8>> {
         let size = fs::metadata(path).map_err(io_error("read", path))?.len();
         if size > limit {
@@ -58,7 +58,8 @@ fn clean(path: &[u8]) -> Result<String> {
     String::from_utf8(clean).map_err(|_| Error::content(format!("the name {} is not UTF-8", path.escape_ascii())))
 }
 
-/// Writes out every file of the archive. Their names are only remembered: no path is made from them.
+/// Writes every file of the archive to the staging directory. Entry names are only map keys and are never used as file system
+/// paths.
 pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<Files<'a>> {
     let (mut left, by_disk) = work.unpack_limit()?;
     let mut walker = Walker::new(archive);
@@ -94,7 +95,7 @@ pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<F
     }
 }
 
-/// Where a link leads, as a name in the archive.
+/// Resolves a link's target to a path in the archive. Fails if the target is outside the archive.
 fn target(path: &[u8], link: &[u8], kind: Kind) -> Result<String> {
     let outside = || Error::content(format!("the link {} leads out of the archive", path.escape_ascii()));
     let path = clean(path)?;

@@ -19,9 +19,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The lifetime of a token whose answer states none, as specified.
+/// The token lifetime that the specification prescribes when the response has no `expires_in`.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
-/// The largest answer of a token service, in bytes.
+/// The maximum size of a token service's response, in bytes.
 const TOKEN_ANSWER_MAX: u64 = 1 << 20;
 
 /// How a registry wants clients to authenticate.
@@ -31,7 +31,7 @@ enum Challenge {
     Bearer(TokenService),
 }
 
-/// Where a token is to be requested, and for what.
+/// The parameters of a `Bearer` challenge: the token service's URL, and the service and scope to request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TokenService {
     realm: String,
@@ -52,13 +52,13 @@ struct State {
     token: Option<Token>,
 }
 
-/// The authentication of one session. Its threads share one token.
+/// The authentication state of one registry session. The session's threads share one token.
 pub struct Authenticator<'a> {
     registry: String,
     login: Option<&'a Login>,
-    /// The access that tokens are requested for. A check of a login needs none.
+    /// The scope for which tokens are requested. `None` when only checking a login.
     scope: Option<String>,
-    /// Whether the login may go to a token service that speaks plain HTTP.
+    /// Whether the login may be sent to a token service over plain HTTP.
     allows_plain: bool,
     state: Mutex<State>,
 }
@@ -77,7 +77,8 @@ impl<'a> Authenticator<'a> {
         self.login.map(|login| login.password.as_str())
     }
 
-    /// Records the challenge of an answer to a request that was sent with `used`. Returns whether another credential can be had.
+    /// Records the authentication challenge in the reply to a request that was sent with `used`. Returns whether a retry with
+    /// another credential is possible.
     pub fn record_challenge(&self, reply: &Reply, used: Option<&Credential>) -> bool {
         let Some(challenge) = reply.headers(WWW_AUTHENTICATE).filter_map(parse).max_by_key(|one| *one != Challenge::Basic) else {
             return false;
@@ -147,7 +148,7 @@ impl<'a> Authenticator<'a> {
         })
     }
 
-    /// An identity token is exchanged by a POST request, and a password by a GET request.
+    /// Builds the token request: a POST to exchange an identity token, or a GET to exchange a password.
     fn token_request(&self, realm: Url, service: &TokenService) -> (Request<'static>, Option<Credential>) {
         let mut scopes: Vec<&str> = self.scope.as_deref().into_iter().collect();
         scopes.extend(
@@ -168,7 +169,7 @@ impl<'a> Authenticator<'a> {
             ("client_id", "roost"),
             ("scope", joined.as_str()),
         ]);
-        // A form has the encoding of a query.
+        // A form body uses the same encoding as a URL query.
         url.query_pairs_mut().clear().extend_pairs(pairs);
         let request = Request::new(Method::POST, realm).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         (Request { body: Body::Secret(url.query().unwrap_or_default().to_owned()), ..request }, None)
@@ -179,7 +180,7 @@ fn basic(login: &Login) -> Credential {
     Credential::Basic { user: login.user.clone(), password: login.password.clone() }
 }
 
-/// The challenge of a `WWW-Authenticate` header. A token is preferred where the registry offers both kinds.
+/// Parses a `WWW-Authenticate` header. `Bearer` is preferred if the registry also offers `Basic`.
 fn parse(header: &str) -> Option<Challenge> {
     let known = http_auth::parse_challenges(header).ok()?.into_iter().filter_map(|challenge| {
         let find = |wanted: &str| {

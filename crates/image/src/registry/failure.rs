@@ -1,4 +1,4 @@
-//! Classifies failed requests: what the user is told, and whether another attempt can help.
+//! Classifies failed registry requests: chooses the error message, and decides whether a retry can help.
 
 use crate::error::Error;
 use api::error::sanitise_message;
@@ -14,22 +14,22 @@ pub type Attempt<T> = Result<T, Failure>;
 pub enum Retry {
     /// The same request would fail again.
     Never,
-    /// Only in the middle of a pull or push, where finished work is at stake. Otherwise the user is told at once.
+    /// Retry only during a pull or push, where completed work would be lost. Otherwise report the error immediately.
     DuringTransfer,
-    /// After the next pause of the schedule.
+    /// Retry after the next pause of the backoff schedule.
     Soon,
-    /// After the time that the server asked for.
+    /// Retry after the delay that the server requested.
     After(Duration),
 }
 
-/// The causes that decide whether the other protocol is tried.
+/// The failure causes that decide whether to fall back between HTTPS and plain HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The host name does not resolve.
     NoAddress,
     /// The peer answered a TLS handshake with something else.
     NotTls,
-    /// The peer accepted the connection and sent no answer in time.
+    /// The peer accepted the connection but did not respond in time.
     NoResponse,
     /// Any other cause.
     Other,
@@ -55,17 +55,18 @@ impl Failure {
         Self { error, retry, cause: Cause::Other }
     }
 
-    /// A connection that broke in the middle of an exchange.
+    /// Creates the failure for a connection that broke during a request.
     pub fn connection_lost(message: String) -> Self {
         Self::new(Error::Remote(sanitise_message(message)), Retry::Soon)
     }
 
-    /// A peer that is connected and does not go on.
+    /// Creates the failure for a connected peer that stopped responding.
     pub fn no_response(message: String) -> Self {
         Self { cause: Cause::NoResponse, ..Self::new(Error::Remote(sanitise_message(message)), Retry::DuringTransfer) }
     }
 
-    /// An answer with an unexpected status. `peer` names its sender, and `wait` comes from its `Retry-After` header.
+    /// Creates the failure for a response with an unexpected status. `peer` names the sender, and `wait` comes from the
+    /// `Retry-After` header.
     pub fn from_status(peer: &str, status: StatusCode, message: Option<String>, wait: Option<Duration>) -> Self {
         let reason = status.canonical_reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
         let message = message.map(|message| format!(": {message}")).unwrap_or_default();
@@ -76,7 +77,8 @@ impl Failure {
         }
     }
 
-    /// A request that got no answer. The message never quotes the URL, whose query may hold a signature.
+    /// Creates the failure for a request that got no response. The message never quotes the URL, whose query may contain a
+    /// signature.
     pub fn from_request_error(peer: &str, error: reqwest::Error) -> Self {
         let error = error.without_url();
         if let Some(tls) = find::<rustls::Error>(&error) {
@@ -96,7 +98,7 @@ impl Failure {
             return Self::new(Error::Unreachable(format!("{peer} does not answer")), Retry::DuringTransfer);
         }
         match find::<io::Error>(&error).map(io::Error::kind) {
-            // The host is there, and the service is not: a restart looks like this.
+            // The host is reachable but the service is not listening, as during a restart.
             Some(io::ErrorKind::ConnectionRefused) => Self::new(Error::Remote(text), Retry::DuringTransfer),
             Some(io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted) => Self::connection_lost(text),
             Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe) => Self::connection_lost(text),
@@ -132,7 +134,7 @@ impl Failure {
     }
 }
 
-/// Whether a status reports a condition that passes: a timeout, a rate limit, or a server error that is not permanent by definition.
+/// Whether a status reports a temporary condition: a timeout, a rate limit, or a server error other than 501 and 505.
 pub fn is_temporary(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429) || (status.is_server_error() && !matches!(status.as_u16(), 501 | 505))
 }
@@ -150,7 +152,7 @@ fn find<'a, E: StdError + 'static>(error: &'a (dyn StdError + 'static)) -> Optio
     std::iter::successors(Some(error), |error| next_cause(*error)).filter_map(|error| error.downcast_ref()).last()
 }
 
-/// The text of the innermost cause. The outer ones only say that a request failed.
+/// Returns the message of the innermost cause. The outer errors only state that a request failed.
 pub fn root_cause(error: &(dyn StdError + 'static)) -> String {
     let cause = std::iter::successors(Some(error), |error| next_cause(*error)).last().unwrap_or(error);
     let text = cause.to_string().to_lowercase();

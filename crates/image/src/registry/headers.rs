@@ -4,13 +4,13 @@ use reqwest::Url;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The most characters of a registry's message that are shown.
+/// The maximum number of characters of a registry's error message that are shown.
 const MESSAGE_MAX: usize = 300;
-/// The shortest secret that is masked. A shorter one would match parts of ordinary words.
+/// The minimum length of a secret that is masked in messages. A shorter one would match parts of ordinary words.
 const MASKED_MIN: usize = 4;
 
-/// The wait that a `Retry-After` header asks for (RFC 9110, section 10.2.3). A date is compared with the answer's own `Date`
-/// header if it has one, so that the clocks need not agree.
+/// Parses a `Retry-After` header into a delay (RFC 9110, section 10.2.3). A date is compared with the response's own `Date`
+/// header if there is one, so that the clocks need not agree.
 pub fn retry_after(value: &str, date: Option<&str>, now_millis: u64) -> Option<Duration> {
     let value = value.trim();
     if let Ok(seconds) = value.parse() {
@@ -23,7 +23,7 @@ pub fn retry_after(value: &str, date: Option<&str>, now_millis: u64) -> Option<D
     Some(Duration::from_millis(millis(value)?.saturating_sub(date.and_then(millis).unwrap_or(now_millis))))
 }
 
-/// The target of the relation `next` in a `Link` header (RFC 8288).
+/// Returns the URL with `rel="next"` in a `Link` header (RFC 8288).
 pub fn next_link(header: &str) -> Option<&str> {
     let is_next = |parameter: &str| {
         parameter.split_once('=').is_some_and(|(name, value)| {
@@ -40,10 +40,10 @@ pub fn range_start(header: &str) -> Option<u64> {
     header.trim().strip_prefix("bytes ")?.split_once('-')?.0.parse().ok()
 }
 
-/// Resolves a `Location` or `Link` target against the URL that was asked.
+/// Resolves a `Location` or `Link` target against the request URL.
 ///
-/// A registry behind a proxy that ends TLS often names itself with `http://`. Such a target keeps `https://`, so that the request can
-/// carry the login.
+/// A registry behind a TLS-terminating proxy often refers to itself with `http://`. Such a target is upgraded to `https://`, so
+/// that the request can carry the login.
 pub fn resolve(request_url: &Url, target: &str) -> Option<Url> {
     let mut url = request_url.join(target).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
     if request_url.scheme() == "https" && url.host() == request_url.host() && url.port() == request_url.port() {
@@ -52,8 +52,8 @@ pub fn resolve(request_url: &Url, target: &str) -> Option<Url> {
     Some(url)
 }
 
-/// The message in the body of an error: the specification's JSON, an OAuth error, an HTML or XML page, or plain text.
-/// A `secret` that the server repeats is masked.
+/// Extracts the message from an error body: the specification's JSON, an OAuth error, an HTML or XML page, or plain text. If the
+/// server echoes `secret`, it is masked.
 pub fn error_message(body: &[u8], secret: Option<&str>) -> Option<String> {
     let text = String::from_utf8_lossy(body);
     let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.to_owned());

@@ -1,7 +1,7 @@
-//! The client for other registries (OCI distribution specification 1.1).
+//! The client for external registries (OCI distribution specification 1.1).
 //!
-//! [`Registry`] has the operations. Below it, `session` chooses the protocol and authorises requests, `transport` sends them,
-//! and `retry` repeats what failed for a passing reason.
+//! [`Registry`] provides the operations. Below it, `session` chooses the protocol and authorises requests, `transport` sends
+//! them, and `retry` repeats requests after temporary failures.
 
 mod auth;
 mod failure;
@@ -45,9 +45,9 @@ use std::{
 };
 use transport::{Body, Request};
 
-/// The most tags of one repository that are listed, since each of them is then pulled.
+/// The maximum number of tags listed for one repository. It is limited because each listed tag is then pulled.
 const TAGS_MAX: usize = 1000;
-/// The most pages of a tag list that are read. Pages can be empty, so the number of tags does not bound them.
+/// The maximum number of tag list pages that are read. Pages can be empty, so the tag limit does not bound them.
 const PAGES_MAX: usize = 1000;
 /// The largest page of a tag list, in bytes. Some registries add a description of every manifest.
 const PAGE_MAX: u64 = 16 << 20;
@@ -56,7 +56,7 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, applic
     application/vnd.docker.distribution.manifest.v2+json, application/vnd.docker.distribution.manifest.list.v2+json";
 const CONTENT_DIGEST: &str = "docker-content-digest";
 
-/// What a client wants to do in a repository.
+/// The level of access that the client requests for a repository.
 #[derive(Clone, Copy)]
 pub enum Access {
     /// Read manifests, blobs and tags.
@@ -67,7 +67,7 @@ pub enum Access {
 
 /// Checks that a registry accepts a login.
 pub fn check_login(options: &RegistryOptions, request: &LoginRequest) -> Result<()> {
-    // No request names the repository.
+    // The repository name is a placeholder. A login check never sends it.
     let reference = Reference::with_tag(request.registry.clone(), "any".to_owned(), "latest".to_owned());
     let endpoint = Endpoint::new(reference, request.insecure, Some(&request.login), &request.connection);
     Session::open(options, endpoint, None, &|_| {})?.check_login()
@@ -97,12 +97,13 @@ impl<'a> Registry<'a> {
         Ok(Self { session: Session::open(options, endpoint, Some(scope), progress)?, reference })
     }
 
-    /// The digest of the reference, or else its tag.
+    /// Returns the reference's digest if it has one, or else its tag.
     pub fn target(&self) -> &str {
         self.reference.digest().or(self.reference.tag()).unwrap_or("latest")
     }
 
-    /// Downloads a manifest or index by tag or digest, and verifies it against the digests that are known of it.
+    /// Downloads a manifest or index by tag or digest. It is verified against the requested digest and the one in the response
+    /// header.
     pub fn manifest(&self, target: &str) -> Result<Vec<u8>> {
         self.session.retry(Schedule::Lookup, |_| {
             let reply = self.manifest_reply(Method::GET, target)?;
@@ -119,7 +120,7 @@ impl<'a> Registry<'a> {
         })
     }
 
-    /// The digest that the registry states for the reference, if it answers a HEAD request with one.
+    /// Returns the digest that the registry reports for the reference in response to a HEAD request, if any.
     pub fn current_digest(&self) -> Result<Option<String>> {
         self.session.retry(Schedule::Lookup, |attempt| match self.manifest_reply(probe_method(attempt), self.target()) {
             Ok(reply) => Ok(reply.header(CONTENT_DIGEST).map(str::to_owned)),
@@ -168,7 +169,7 @@ impl<'a> Registry<'a> {
             match existing.status() {
                 status if status.is_success() => return Ok(()),
                 status if failure::is_temporary(status) => return Err(self.session.status_failure(existing)),
-                // A lack of rights shows in the next request too, whose answer has a message.
+                // A permission error also occurs in the next request, whose response has a body with the message.
                 _ => drop(existing),
             }
             let begun = self.require_success(self.session.send(&Request::new(Method::POST, self.url("blobs/uploads/")?))?)?;
@@ -196,7 +197,7 @@ impl<'a> Registry<'a> {
         format!("{}{}{}", self.reference.repository(), if self.reference.digest().is_some() { '@' } else { ':' }, self.target())
     }
 
-    /// As [`Self::accepted`], where status 404 means that the image does not exist.
+    /// Like [`Self::require_success`], but reports status 404 as a missing image.
     fn require_found(&self, reply: Reply) -> Attempt<Reply> {
         match reply.status() {
             StatusCode::NOT_FOUND => {
@@ -206,14 +207,14 @@ impl<'a> Registry<'a> {
         }
     }
 
-    /// The reply if it reports success, else the failure that it stands for.
+    /// Returns the reply if its status is a success, or else converts it to a failure.
     fn require_success(&self, reply: Reply) -> Attempt<Reply> {
         let (registry, image) = (self.reference.registry(), self.image());
         let denied = format!("registry {registry} refuses us {image}: it does not exist there, or needs a login (roost login)");
         match reply.status() {
             status if status.is_success() => Ok(reply),
             StatusCode::UNAUTHORIZED => Err(Error::request(denied).into()),
-            // The same status is used for exceeded quotas and immutable tags, which only the message tells apart.
+            // Status 403 is also used for exceeded quotas and immutable tags, so include the registry's message.
             StatusCode::FORBIDDEN => Err(Error::request(match self.session.message(reply) {
                 Some(message) => format!("{denied}; it says: {message}"),
                 None => denied,
@@ -258,7 +259,7 @@ const fn probe_method(attempt: usize) -> Method {
     if attempt == 0 { Method::HEAD } else { Method::GET }
 }
 
-/// Whether `digest` is a digest of a known algorithm, and not that of the bytes. A tag contradicts nothing.
+/// Whether `digest` uses a known algorithm and does not match `bytes`. Always false for a tag.
 fn is_digest_mismatch(digest: &str, bytes: &[u8]) -> bool {
     match digest.split_once(':') {
         Some(("sha256", stated)) => !Digest::compute(bytes).hex().eq_ignore_ascii_case(stated),

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-/// This server's settings for all other registries.
+/// This server's settings for connections to all external registries.
 #[derive(Clone, Debug)]
 pub struct RegistryOptions {
     /// Directories with one subdirectory of certificates for each registry, in the layout of `/etc/docker/certs.d`.

@@ -1,4 +1,4 @@
-//! An HTTP answer whose body is read from an ordinary thread.
+//! An HTTP response whose body is read with blocking calls, outside the async runtime.
 
 use super::{
     failure::{Attempt, Failure, root_cause},
@@ -16,15 +16,15 @@ use std::{
 };
 use tokio::runtime::Handle;
 
-/// The longest wait for the next piece of a body.
+/// The timeout for the next chunk of a response body.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most bytes of an error's body that are searched for a message.
+/// The maximum number of bytes of an error body that are searched for a message.
 const ERROR_BODY_MAX: u64 = 64 << 10;
 
-/// An answer whose head has arrived.
+/// An HTTP response whose headers have arrived. The body is read through `Read`.
 pub struct Reply {
     response: Response,
-    /// Its sender as messages name it: `registry ghcr.io`.
+    /// The sender's name for messages, such as `registry ghcr.io`.
     peer: String,
     runtime: Handle,
     /// The part of the body that has arrived and was not read yet.
@@ -40,12 +40,12 @@ impl Reply {
         self.response.status()
     }
 
-    /// The URL that answered, after redirects.
+    /// Returns the final URL, after redirects.
     pub fn url(&self) -> &Url {
         self.response.url()
     }
 
-    /// All values of a header that are text.
+    /// Returns all values of a header, skipping those that are not valid text.
     pub fn headers(&self, name: impl AsHeaderName) -> impl Iterator<Item = &str> {
         self.response.headers().get_all(name).into_iter().filter_map(|value| value.to_str().ok())
     }
@@ -55,7 +55,7 @@ impl Reply {
         self.headers(name).next()
     }
 
-    /// The URL that a target in one of its headers stands for.
+    /// Resolves a `Location` or `Link` target against the response's URL.
     pub fn resolve(&self, target: &str) -> Result<Url> {
         headers::resolve(self.url(), target).ok_or_else(|| Error::content(format!("{} refers to an invalid URL", self.peer)))
     }
@@ -73,15 +73,15 @@ impl Reply {
         }
     }
 
-    /// The message in the body of an error, with `secret` masked.
+    /// Returns the message from an error body, with `secret` masked.
     pub fn message(self, secret: Option<&str>) -> Option<String> {
         let mut body = Vec::new();
-        // The status is reported even if the body breaks off.
+        // Ignore read errors, so that the status is reported even if the body is truncated.
         let _ = self.take(ERROR_BODY_MAX).read_to_end(&mut body);
         headers::error_message(&body, secret)
     }
 
-    /// The failure that an unexpected status stands for.
+    /// Converts a response with an unexpected status to a failure.
     pub fn into_failure(self, secret: Option<&str>) -> Failure {
         let wait =
             self.header(RETRY_AFTER).and_then(|wait| headers::retry_after(wait, self.header(DATE), base::env::now_millis()));

@@ -1,4 +1,4 @@
-//! Repeats requests that failed for a passing reason.
+//! Retries registry requests that failed temporarily.
 
 use super::failure::{Attempt, Failure, Retry};
 use crate::error::{Error, Result};
@@ -12,27 +12,28 @@ use std::{
 
 /// The pauses between the five attempts of a lookup, as multiples of the first.
 const LOOKUP_PAUSES: &[u32] = &[1, 2, 4, 8];
-/// The pauses of a transfer. Docker also makes five attempts, with 50 s of pauses in all.
+/// The pauses between the five attempts of a transfer, as multiples of the first. Docker also makes five attempts, with 50 s of
+/// pauses in total.
 const TRANSFER_PAUSES: &[u32] = &[1, 5, 15, 30];
-/// The longest `Retry-After` that is waited for. A longer one, such as the end of a daily quota, is reported instead.
+/// The longest `Retry-After` delay that is honoured. A longer one, such as the end of a daily quota, is reported as an error.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// How persistently a request is repeated.
+/// The backoff schedule for retrying a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Schedule {
-    /// For the version check, manifests, tags and logins.
+    /// The short schedule, for the version check, manifests, tags and logins.
     Lookup,
-    /// For blobs, and for the manifest that completes a push.
+    /// The long schedule, for blobs and for the manifest that completes a push.
     Transfer,
 }
 
-/// Runs attempts and pauses between them. The threads of one pull or push share it.
+/// Retries requests with pauses between attempts. The threads of one pull or push share one retrier.
 pub struct Retrier<'a> {
     first_pause: Duration,
-    /// False for a mirror, where asking the next registry is quicker than waiting.
+    /// Whether lookups are retried. False for a mirror, because trying the next registry is quicker than waiting.
     repeats_lookups: bool,
     progress: Progress<'a>,
-    /// Set when a request has failed for good, so that other threads stop waiting for their next attempt.
+    /// Set when a request has failed permanently, so that other threads stop waiting for their next attempt.
     abandoned: (Mutex<bool>, Condvar),
 }
 
@@ -62,7 +63,7 @@ impl<'a> Retrier<'a> {
         }
     }
 
-    /// Returns false if another thread gave up meanwhile.
+    /// Sleeps for `pause`. Returns false if another thread's request failed permanently in the meantime.
     fn sleep(&self, pause: Duration) -> bool {
         let (abandoned, changed) = &self.abandoned;
         let guard = abandoned.lock().ignore_poison();

@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 /// Which protocols may be used.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Security {
-    /// TLS with a verified certificate. A registry on a loopback address may also speak plain HTTP.
+    /// TLS with a verified certificate. A registry on a loopback address may also use plain HTTP.
     Verified,
     /// TLS without verification, or plain HTTP if that fails.
     Insecure,
@@ -44,18 +44,18 @@ pub struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    /// The registry that the reference itself names.
+    /// Creates the endpoint for the registry that `reference` names, as opposed to a mirror.
     pub const fn new(reference: Reference, insecure: bool, login: Option<&'a Login>, connection: &'a RegistryConnection) -> Self {
         let security = if insecure { Security::Insecure } else { Security::Verified };
         Self { reference, security, login, connection, repeats_lookups: true }
     }
 }
 
-/// A registry that has answered the version check.
+/// A connection to a registry that has responded to the version check (`GET /v2/`).
 pub struct Session<'a> {
-    /// The registry as messages name it.
+    /// The registry's name for messages.
     name: String,
-    /// The URL of `/v2/`, with the scheme that answered.
+    /// The URL of `/v2/`, with the scheme that worked.
     base: Url,
     transport: Transport,
     auth: Authenticator<'a>,
@@ -95,7 +95,8 @@ impl<'a> Session<'a> {
             .map_err(|error| Error::request(format!("{path:?} is no path in a registry: {error}")))
     }
 
-    /// Runs attempts by a schedule. The registry has been reached once, so losing the way to it counts as an outage.
+    /// Retries `attempt` according to `schedule`. The registry was reachable before, so an unreachable error is reported as a
+    /// temporary outage.
     pub fn retry<T>(&self, schedule: Schedule, attempt: impl Fn(usize) -> Attempt<T>) -> Result<T> {
         self.retrier.run(schedule, attempt).map_err(|error| match error {
             Error::Unreachable(message) => Error::Remote(message),
@@ -110,7 +111,7 @@ impl<'a> Session<'a> {
         };
         let credential = self.auth.credential(&self.transport)?;
         let reply = send(credential.as_ref())?;
-        // The challenge of another host must not decide where the login goes.
+        // Ignore challenges from other hosts after a redirect, because they must not decide where the login is sent.
         let is_challenge = reply.status() == StatusCode::UNAUTHORIZED && reply.url().origin() == self.base.origin();
         if !is_challenge || !self.auth.record_challenge(&reply, credential.as_ref()) {
             return Ok(reply);
@@ -119,12 +120,12 @@ impl<'a> Session<'a> {
         send(self.auth.credential(&self.transport)?.as_ref())
     }
 
-    /// The failure that an answer with an unexpected status stands for.
+    /// Converts a response with an unexpected status to a failure, with the password masked.
     pub fn status_failure(&self, reply: Reply) -> Failure {
         reply.into_failure(self.auth.secret())
     }
 
-    /// The registry's message in an error answer.
+    /// Returns the registry's message from an error response, with the password masked.
     pub fn message(&self, reply: Reply) -> Option<String> {
         reply.message(self.auth.secret())
     }
@@ -146,7 +147,7 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Sends the version check by each protocol that is allowed, until one gets an answer. Returns the base URL with that answer.
+/// Sends the version check over each allowed protocol until one gets a response. Returns the base URL and that response.
 fn ping(transport: &Transport, name: &str, host: &str, security: Security) -> Attempt<(Url, Reply)> {
     let url =
         |scheme: &str| Url::parse(&format!("{scheme}://{host}/v2/")).map_err(|error| Error::request(format!("{name}: {error}")));
@@ -164,7 +165,7 @@ fn ping(transport: &Transport, name: &str, host: &str, security: Security) -> At
         Security::Verified => false,
         Security::Insecure => true,
     };
-    // Servers answer plain HTTP on a TLS port with status 400, or hang up.
+    // A server that receives plain HTTP on a TLS port responds with status 400 or closes the connection.
     let is_answer =
         |outcome: &Attempt<(Url, Reply)>| outcome.as_ref().is_ok_and(|(_, reply)| reply.status() != StatusCode::BAD_REQUEST);
     let has_cause = |outcome: &Attempt<(Url, Reply)>, cause: Cause| outcome.as_ref().is_err_and(|failure| failure.cause == cause);

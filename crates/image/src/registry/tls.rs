@@ -49,7 +49,7 @@ pub fn client_config(dirs: &[PathBuf], ca: Option<&str>, verifies: bool) -> Resu
     builder.with_client_auth_cert(chain, key).map_err(mismatch)
 }
 
-/// The files of the directories that exist, sorted by name within each.
+/// Lists the files in `dirs`, sorted by name within each directory. Missing directories are skipped.
 fn list(dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for dir in dirs {
@@ -96,14 +96,14 @@ fn client_identity(certificate: &Path) -> Result<(Certificates, PrivateKeyDer<'s
     Ok((certificates(&read(certificate)?, &shown)?, PrivateKeyDer::from_pem_slice(&read(&key)?).map_err(invalid)?))
 }
 
-/// Verifies a server's certificate against the machine's CAs and the private ones. Unlike the library's verifier, it accepts a
-/// self-signed certificate that is trusted and marked as a CA, which is what `openssl req -x509` makes.
+/// Verifies a server's certificate against the machine's CAs and the private ones. Unlike rustls's verifier, it accepts a trusted
+/// self-signed certificate that is marked as a CA, as `openssl req -x509` creates.
 #[derive(Debug)]
 struct Verifier {
-    /// False accepts every certificate.
+    /// Whether certificates are verified. If false, every certificate is accepted.
     verifies: bool,
     private: Certificates,
-    /// All trusted certificates. The machine's are loaded at the first handshake, so plain HTTP does not pay for them.
+    /// All trusted certificates. The machine's CAs are loaded at the first handshake, which avoids that cost for plain HTTP.
     trusted: OnceLock<(Certificates, RootCertStore)>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -150,7 +150,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         match self.verifies {
             true => verify_tls12_signature(message, certificate, signature, &self.algorithms),
-            // The library cannot parse version 1 certificates, which old scripts still make.
+            // Skip the check, because rustls cannot parse X.509 version 1 certificates, which old scripts still create.
             false => Ok(HandshakeSignatureValid::assertion()),
         }
     }

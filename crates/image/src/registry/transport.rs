@@ -21,25 +21,25 @@ use tokio::{
     time::timeout,
 };
 
-/// The longest name lookup. It allows for one name server that does not answer, which costs 5 s.
+/// The timeout for a DNS lookup. It allows for one unresponsive name server, which costs 5 s.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
-/// The longest time to look up the name, connect and finish the TLS handshake. It ends just before [`PING_TIMEOUT`], so that a host
-/// that cannot be reached is told from a registry that does not answer.
+/// The timeout for DNS lookup, connection and TLS handshake together. It is just below [`PING_TIMEOUT`], to distinguish an
+/// unreachable host from an unresponsive registry.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(14);
-/// The longest wait for the answer to the first request, as in Docker.
+/// The timeout for the response to the version check, as in Docker.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(15);
-/// The longest wait for the head of any other answer, except to an upload.
+/// The timeout for the response headers of all other requests, except uploads.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest wait for a bare TCP connection, which tells a stalled handshake from a host that cannot be reached.
+/// The timeout for a plain TCP connection that distinguishes a stalled TLS handshake from an unreachable host.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
-/// The most redirects that one request follows, as in Go's HTTP client.
+/// The maximum number of redirects for one request, as in Go's HTTP client.
 const REDIRECTS_MAX: usize = 10;
 
-/// The body of a request. It can be sent any number of times.
+/// A request body that can be sent repeatedly, for retries and redirects.
 pub enum Body<'a> {
     Empty,
     Bytes(&'a [u8]),
-    /// A body with a secret, which does not follow redirects to other hosts.
+    /// A body that contains a secret. It is not resent when a redirect points to another host.
     Secret(String),
     File(&'a Upload<'a>),
 }
@@ -57,7 +57,7 @@ pub struct Request<'a> {
     pub url: Url,
     pub headers: Vec<(HeaderName, String)>,
     pub body: Body<'a>,
-    /// The longest wait for the head of the answer. An upload has its own rule.
+    /// The timeout for the response headers. Uploads use a stall timeout instead.
     pub timeout: Duration,
 }
 
@@ -73,11 +73,11 @@ impl Request<'_> {
     }
 }
 
-/// The service that a request is meant for.
+/// The registry or token service to which a request is addressed.
 pub struct Service<'a> {
-    /// Its name in messages: `registry ghcr.io`.
+    /// The service's name for messages, such as `registry ghcr.io`.
     pub name: &'a str,
-    /// One of its URLs. The credential is sent only to this scheme, host and port.
+    /// A URL of the service. The credential is sent only to this scheme, host and port.
     pub url: &'a Url,
     pub credential: Option<&'a Credential>,
 }
@@ -116,7 +116,7 @@ impl Transport {
         })
     }
 
-    /// Sends a request once and follows its redirects. An answer of any status is a success here.
+    /// Sends a request once and follows its redirects. A response with any status is returned as `Ok`.
     pub fn send(&self, request: &Request<'_>, service: &Service<'_>) -> Attempt<Reply> {
         let mut url = request.url.clone();
         for _ in 0..=REDIRECTS_MAX {
@@ -170,7 +170,7 @@ impl Transport {
 }
 
 impl Drop for Transport {
-    /// A name lookup cannot be cancelled, and dropping the runtime would wait for one that gets no answer.
+    /// Shuts the runtime down in the background. A DNS lookup cannot be cancelled, and a normal drop would block until it ends.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -185,7 +185,7 @@ fn builder(tls: &ClientConfig) -> ClientBuilder {
         .redirect(Policy::none())
         .dns_resolver(BoundedResolver)
         .connect_timeout(CONNECT_TIMEOUT)
-        // The default would end an upload whose receiver pauses for 30 s.
+        // Disable the default timeout, which would abort an upload whose receiver pauses for 30 s.
         .tcp_user_timeout(None::<Duration>)
 }
 
@@ -210,7 +210,7 @@ async fn accepts_connections(url: &Url) -> bool {
     timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await.is_ok_and(|connected| connected.is_ok())
 }
 
-/// Whether a URL names this machine, where plain HTTP cannot be read by others.
+/// Whether a URL's host is `localhost` or a loopback address, where plain HTTP cannot be intercepted.
 pub fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())

@@ -1,4 +1,4 @@
-//! Sends a file as the body of a request, for as long as it makes progress.
+//! Uploads a file as a request body, with a stall timeout instead of a total timeout.
 
 use super::failure::{Attempt, Failure};
 use crate::error::{Error, io_error};
@@ -16,22 +16,22 @@ use std::{
     time::Duration,
 };
 
-/// The bytes that are read from the file at a time.
+/// The number of bytes read from the file at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 /// How often progress is checked and reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The most bytes that socket buffers are assumed to hold when the last piece has been read.
+/// The number of bytes that socket buffers are assumed to hold, at most, after the last chunk was read.
 const BUFFERED_MAX: u64 = 8 << 20;
-/// The lowest rate at which those buffers are expected to drain, in bytes per second.
+/// The lowest rate at which socket buffers are expected to drain, in bytes per second.
 const DRAIN_RATE: u64 = 32 << 10;
 /// The lowest rate at which a registry is expected to verify and store a blob, in bytes per second.
 const STORE_RATE: u64 = 10 << 20;
 
 /// A file to be uploaded.
 pub struct Upload<'a> {
-    /// The file.
+    /// The path of the file.
     pub path: &'a Path,
-    /// Its size in bytes.
+    /// The file's size in bytes.
     pub size: u64,
     /// How long the upload may go without progress.
     pub stall: Duration,
@@ -40,7 +40,7 @@ pub struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    /// Sends the request with the file, from its beginning. The outer error says that the upload stalled or was cancelled.
+    /// Sends the request with the whole file as its body. The outer error means that the upload stalled or was cancelled.
     pub(super) async fn send(&self, request: RequestBuilder, peer: &str) -> Attempt<reqwest::Result<Response>> {
         let sent = Arc::new(AtomicU64::new(0));
         let file = File::open(self.path).map_err(io_error("open", self.path))?;
@@ -68,7 +68,8 @@ impl Upload<'_> {
         }
     }
 
-    /// How long the count of sent bytes may stand still. After the last byte, progress can no longer be seen from here.
+    /// Returns how long the upload may go without progress. After the last byte the limit grows, because draining buffers and the
+    /// registry's processing cannot be observed.
     fn idle_limit(&self, sent: u64) -> Duration {
         match sent < self.size {
             true => self.stall,
@@ -77,7 +78,7 @@ impl Upload<'_> {
     }
 }
 
-/// The file's content. `sent` counts the bytes that the connection has taken.
+/// Streams the file in chunks. `sent` counts the bytes handed to the connection.
 fn chunks(mut file: File, sent: Arc<AtomicU64>) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     stream::iter(std::iter::from_fn(move || {
         let mut piece = vec![0; CHUNK_BYTES];

@@ -1,4 +1,4 @@
-//! The store as servers see it: images come, are made, are changed, and go.
+//! Implements the driver's image traits for the store: `Images`, `Archives`, `Commit` and `Layers`.
 
 use crate::{
     bootstrap, commit,

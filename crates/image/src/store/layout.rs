@@ -1,10 +1,14 @@
-//! Where things are in the store's directory, and how they get there: from a staging directory, by rename.
+//! The store's directory layout. Content is written to a staging directory and then renamed into place.
 //!
-//! `blobs/sha256/<hex>`: manifests, configurations and compressed layers, as they came. `layers/<hex of the diff id>/fs`:
-//! unpacked layers. `images/<hex of the manifest>.json`: markers, written last. `staging/`: what is being made.
-//! `old/`: staging directories of earlier processes, on their way off the disk. `held/<hex>.json`: manifests kept as they came. `uploads/<name>`: blobs on their way in.
-//! `arrived/<hex>`: empty, as old as the last time somebody counted on a blob that no manifest needs yet. `lock`: held by the
-//! process that has the store open.
+//! - `blobs/sha256/<hex>`: manifests, configurations and compressed layers, as received.
+//! - `layers/<hex of the diff id>/fs`: unpacked layers.
+//! - `images/<hex of the manifest>.json`: markers of complete images, written last.
+//! - `staging/`: work in progress.
+//! - `old/`: staging directories of earlier processes, waiting to be deleted.
+//! - `held/<hex>.json`: markers of manifests that are stored verbatim.
+//! - `uploads/<name>`: unfinished blob uploads.
+//! - `arrived/<hex>`: an empty file whose age is the time since a client last used a blob that no manifest references yet.
+//! - `lock`: locked by the process that has the store open.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -23,12 +27,12 @@ use std::{
 /// Paths in the store's directory.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    /// The store's directory, absolute.
+    /// The absolute path of the store's directory.
     pub dir: PathBuf,
 }
 
 impl Layout {
-    /// Makes the directories, takes the lock, and removes what an earlier process left half made.
+    /// Creates the directories, takes the lock, and moves an earlier process's unfinished work to `old/`.
     pub fn open(dir: &Path) -> Result<(Self, Flock<File>)> {
         make_dir(dir)?;
         let dir = fs::canonicalize(dir).map_err(io_error("find", dir))?;
@@ -50,7 +54,7 @@ impl Layout {
         Ok((layout, lock))
     }
 
-    /// What an earlier process left half made is out of the way at once: who opens a store does not wait for the disk.
+    /// Renames a non-empty staging directory into `old/`, so that opening the store does not wait for its deletion.
     fn move_stale_staging(&self) -> Result<()> {
         let staging = self.dir.join("staging");
         if is_empty(&staging)? {
@@ -59,16 +63,16 @@ impl Layout {
         let name = format!("{}-{}", std::process::id(), base::env::now_millis());
         let aside = self.dir.join("old").join(name);
         fs::rename(&staging, &aside).map_err(io_error("put aside", &staging))?;
-        // Where there is not even room for a directory, there is some as soon as that is gone.
+        // If the disk is too full even for a new directory, delete the old one first.
         make_dir(&staging).or_else(|_| remove_tree(&aside).and_then(|()| make_dir(&staging)))
     }
 
-    /// Nothing is left of what was put aside.
+    /// Whether `old/` is empty.
     pub fn is_old_empty(&self) -> Result<bool> {
         is_empty(&self.dir.join("old"))
     }
 
-    /// Removes what was put aside.
+    /// Deletes the staging directories of earlier processes from `old/`.
     pub fn empty_old(&self) -> Result<()> {
         let old = self.dir.join("old");
         for entry in fs::read_dir(&old).map_err(io_error("list", &old))?.flatten() {
@@ -77,50 +81,50 @@ impl Layout {
         Ok(())
     }
 
-    /// A blob's file.
+    /// Returns the path of a blob.
     pub fn blob(&self, digest: &Digest) -> PathBuf {
         self.dir.join("blobs/sha256").join(digest.hex())
     }
 
-    /// An unpacked layer; its files are in `fs` below.
+    /// Returns the directory of an unpacked layer. The files are in its `fs` subdirectory.
     pub fn layer(&self, diff_id: &Digest) -> PathBuf {
         self.dir.join("layers").join(diff_id.hex())
     }
 
-    /// An image's marker.
+    /// Returns the path of an image's marker file.
     pub fn marker(&self, manifest: &Digest) -> PathBuf {
         self.dir.join("images").join(format!("{}.json", manifest.hex()))
     }
 
-    /// The marker of a manifest that is kept as it came.
+    /// Returns the path of the marker file of a manifest that is stored verbatim.
     pub fn held(&self, manifest: &Digest) -> PathBuf {
         self.dir.join("held").join(format!("{}.json", manifest.hex()))
     }
 
-    /// The file of an upload whose name is known to be one.
+    /// Returns the path of an upload's file. The caller must have validated `name`.
     pub fn upload(&self, name: &str) -> PathBuf {
         self.dir.join("uploads").join(name)
     }
 
-    /// Where it is noted that a blob has come for a manifest that is to follow.
+    /// Returns the path of the file that protects a blob from pruning until its manifest is pushed.
     pub fn arrival_file(&self, hex: &str) -> PathBuf {
         self.dir.join("arrived").join(hex)
     }
 
-    /// Notes that somebody counts on a blob from now on for a while.
+    /// Protects a blob from pruning for the next hour, by touching its arrival file.
     pub fn record_arrival(&self, digest: &Digest) -> Result<()> {
         let path = self.arrival_file(digest.hex());
         let open = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&path);
         open.and_then(|file| file.set_modified(now())).map_err(io_error("write", &path))
     }
 
-    /// A manifest needs the blob: it stays without being noted.
+    /// Removes a blob's arrival file, once a manifest references the blob and keeps it alive.
     pub fn clear_arrival(&self, digest: &Digest) {
-        // Usually there is nothing to remove; if it cannot be removed it only stays for an hour.
+        // The file usually does not exist. If it cannot be removed, it expires after an hour anyway.
         let _ = fs::remove_file(self.arrival_file(digest.hex()));
     }
 
-    /// A new staging directory.
+    /// Creates a staging directory.
     pub fn staging(&self) -> Result<Staging> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let name = format!("{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -129,18 +133,19 @@ impl Layout {
         Ok(Staging { dir, next: AtomicU64::new(0), spare: None })
     }
 
-    /// A directory for what is to go. It is made in advance, for things have to go when there is no room to make one.
+    /// Creates a directory for content that is being deleted. A spare one is created in advance, because deletion must also work
+    /// on a full disk.
     pub fn trash(&self) -> Result<Staging> {
         let spare = self.dir.join("spare");
         let made = self.staging();
         if !matches!(made, Err(Error::NoSpace(_))) {
-            // That there is none in advance matters when the disk is full only.
+            // Ignore errors, because the spare directory is needed only when the disk is full.
             let _ = make_dir(&spare);
             return made;
         }
         let dir = self.dir.join("staging").join(format!("{}-spare", std::process::id()));
         match fs::rename(&spare, &dir) {
-            // Somebody died who had it. The disk is full, and that is what is to be said.
+            // A process crashed while it was using the spare directory. Report the original error, the full disk.
             Err(e) if e.kind() == ErrorKind::NotFound => made,
             moved => {
                 moved.map_err(io_error("remove content by way of", &spare))?;
@@ -149,20 +154,20 @@ impl Layout {
         }
     }
 
-    /// Makes all that was written so far survive a power failure, before a marker promises it.
+    /// Flushes the store's file system, so that content survives a power failure before a marker declares it complete.
     pub fn sync(&self) -> Result<()> {
         let dir = File::open(&self.dir).map_err(io_error("open", &self.dir))?;
         nix::unistd::syncfs(&dir).map_err(|e| io_error("write out", &self.dir)(e.into()))
     }
 }
 
-/// The house's clock, as files are stamped.
+/// Returns the time from `base::env` as a `SystemTime`, for file timestamps.
 pub fn now() -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(base::env::now_millis())
 }
 
-/// Removes what is left in a directory, and it. What an earlier process had started is being ended by the kernel and may
-/// make a last file meanwhile: then it is tried again.
+/// Removes a directory recursively. Retries if it is not empty, because the children of an earlier process may still create files
+/// while the kernel kills them.
 fn remove_tree(dir: &Path) -> Result<()> {
     const TRIES: u32 = 20;
     const PAUSE: Duration = Duration::from_millis(50);
@@ -184,49 +189,48 @@ fn make_dir(path: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("make directory", path))
 }
 
-/// A directory for what one call makes. Removed with everything still in it when dropped.
+/// A temporary directory for one store operation. It is removed with its contents when dropped.
 #[derive(Debug)]
 pub struct Staging {
-    /// The directory.
     pub dir: PathBuf,
     next: AtomicU64,
-    /// It was the one made in advance, and is to be there again.
+    /// If this is the spare trash directory, the path at which it is recreated on drop.
     spare: Option<PathBuf>,
 }
 
 impl Staging {
-    /// Nothing is in it.
     pub fn is_empty(&self) -> Result<bool> {
         is_empty(&self.dir)
     }
 
-    /// A path in it that is not in use.
+    /// Returns an unused path in the directory.
     pub fn path(&self) -> PathBuf {
         self.dir.join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
-    /// A new file.
+    /// Creates an empty file in the directory.
     pub fn create(&self) -> Result<(PathBuf, File)> {
         let path = self.path();
         let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path).map_err(io_error("create", &path))?;
         Ok((path, file))
     }
 
-    /// A new file with this content, on its disk.
+    /// Creates a file with this content and flushes it to disk.
     pub fn write_synced(&self, bytes: &[u8]) -> Result<PathBuf> {
         let (path, mut file) = self.create()?;
         file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_error("write", &path))?;
         Ok(path)
     }
 
-    /// A new file with this content, on its disk when the kernel gets round to it.
+    /// Creates a file with this content, without flushing it to disk.
     pub fn write_unsynced(&self, bytes: &[u8]) -> Result<PathBuf> {
         let (path, mut file) = self.create()?;
         file.write_all(bytes).map_err(io_error("write", &path))?;
         Ok(path)
     }
 
-    /// A new directory for a layer, with an empty `fs` in it: the layer's root, readable by all as a root directory is.
+    /// Creates a directory for a layer. Its empty `fs` subdirectory is the layer's root, and has mode 0755 like any root
+    /// directory.
     pub fn create_layer_dir(&self) -> Result<PathBuf> {
         let path = self.path();
         let root = path.join("fs");
@@ -241,7 +245,7 @@ impl Drop for Staging {
         if let Err(error) = fs::remove_dir_all(&self.dir) {
             tracing::warn!(path = %self.dir.display(), %error, "staging directory stays until the store is opened again");
         }
-        // At once: whoever fills the disk takes the room it had, too.
+        // Recreate the spare directory immediately, before another process uses the freed space.
         let _ = self.spare.as_deref().map(make_dir);
     }
 }

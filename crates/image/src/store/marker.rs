@@ -1,5 +1,5 @@
-//! What says that something in the store is complete: markers of images, and of manifests that are kept as they came. Each is written
-//! when all it promises is in place.
+//! Marker files, which record that an image or a verbatim manifest is complete. A marker is written only after all the content
+//! that it references is in place.
 
 use crate::{
     error::{Result, io_error},
@@ -14,52 +14,53 @@ use nix::{
 use serde::{Deserialize, Serialize};
 use std::fs;
 
-/// Version of [`Marker`], and of [`Held`].
+/// The file format version of [`Marker`] and [`HeldMarker`].
 const FORMAT: u32 = 1;
 
-/// Says that an image is complete.
+/// The record that an image is completely stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     /// Version of this format.
     format: u32,
-    /// Of the manifest.
+    /// The digest of the manifest.
     pub manifest: Digest,
-    /// Of the configuration.
+    /// The digest of the image configuration.
     pub configuration: Digest,
-    /// Lowest first, as in the manifest.
+    /// The layers, lowest first, as in the manifest.
     pub layers: Vec<MarkedLayer>,
-    /// Layers below this one are hidden by it entirely.
+    /// The index of the lowest visible layer. It completely hides the layers below it.
     pub lowest: usize,
-    /// How to run it.
+    /// The settings for running the image.
     pub config: ImageConfig,
-    /// Written before its content was sure to be on the disk: it holds for this run of the kernel only.
+    /// The kernel's boot id, set while the content may not be flushed to disk yet. The marker is then valid only until the next
+    /// reboot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot: Option<String>,
 }
 
-/// A layer of a marker.
+/// One layer of an image, as recorded in its marker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkedLayer {
-    /// Of the blob.
+    /// The digest of the layer's blob.
     pub digest: Digest,
-    /// Of the uncompressed archive: where it is unpacked.
+    /// The digest of the uncompressed archive, which names the directory of the unpacked layer.
     pub diff_id: Digest,
-    /// Bytes of the blob.
+    /// The size of the blob, in bytes.
     pub size: u64,
 }
 
 impl Marker {
-    /// A marker of the current version.
+    /// Creates a marker in the current format version.
     pub const fn new(manifest: Digest, configuration: Digest, layers: Vec<MarkedLayer>, config: ImageConfig) -> Self {
         Self { format: FORMAT, manifest, configuration, layers, lowest: 0, config, boot: None }
     }
 
-    /// Every blob it needs.
+    /// Returns the digests of the manifest, the configuration and all layers.
     pub fn blobs(&self) -> impl Iterator<Item = &Digest> {
         [&self.manifest, &self.configuration].into_iter().chain(self.layers.iter().map(|l| &l.digest))
     }
 
-    /// Everything it promises is there.
+    /// Whether the marker is valid and all its blobs and unpacked layers exist.
     fn is_complete(&self, layout: &Layout) -> bool {
         self.format == FORMAT
             && self.boot.as_ref().is_none_or(|boot| *boot == boot_id())
@@ -67,7 +68,7 @@ impl Marker {
             && self.layers.iter().all(|l| layout.layer(&l.diff_id).join("fs").is_dir())
     }
 
-    /// The markers of all images that are complete. One that is not, or cannot be read, is removed.
+    /// Loads the markers of all complete images. Incomplete or malformed markers are deleted.
     pub fn load_all(layout: &Layout) -> Result<Vec<Self>> {
         let dir = layout.dir.join("images");
         let mut found = Vec::new();
@@ -85,22 +86,22 @@ impl Marker {
         Ok(found)
     }
 
-    /// Writes it, whole or not at all.
+    /// Writes the marker atomically.
     pub fn write(&self, layout: &Layout, staging: &Staging) -> Result<()> {
         let bytes = manifest::write(self)?;
-        // One that holds for this run of the kernel only need not survive it.
+        // A marker with a boot id is invalid after a reboot, so it needs no fsync.
         let temporary = if self.boot.is_some() { staging.write_unsynced(&bytes)? } else { staging.write_synced(&bytes)? };
         let path = layout.marker(&self.manifest);
         fs::rename(&temporary, &path).map_err(io_error("write", &path))
     }
 
-    /// Its content is on the disk: it holds from now on, if it is still there.
+    /// Clears the boot id in the marker file, once the content is flushed to disk. Does nothing if the image was removed.
     pub fn mark_durable(&self, layout: &Layout) -> Result<()> {
         let path = layout.marker(&self.manifest);
         let settled = Self { boot: None, ..self.clone() };
         let staging = layout.staging()?;
         let fresh = staging.write_synced(&manifest::write(&settled)?)?;
-        // Exchanged, not renamed: an image that was removed meanwhile must not come back.
+        // Use an exchange, because a plain rename would restore the marker of an image that was removed in the meantime.
         match renameat2(AT_FDCWD, &fresh, AT_FDCWD, &path, RenameFlags::RENAME_EXCHANGE) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
             Err(e) => Err(io_error("write", &path)(e.into())),
@@ -108,35 +109,35 @@ impl Marker {
     }
 }
 
-/// Which run of the kernel this is (random(4), `boot_id`); empty, and so no run at all, when it cannot be told.
+/// Returns the kernel's boot id (random(4), `boot_id`), or an empty string if it cannot be read.
 pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-/// Says that a manifest is kept.
+/// The record that a manifest or index is stored verbatim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldMarker {
     /// Version of this format.
     format: u32,
-    /// Of the manifest.
+    /// The digest of the manifest.
     pub digest: Digest,
-    /// Content that stays as long as it does.
+    /// The blobs that are retained for as long as the manifest is.
     pub references: Vec<Digest>,
 }
 
 impl HeldMarker {
-    /// A marker of the current version.
+    /// Creates a marker in the current format version.
     pub const fn new(digest: Digest, references: Vec<Digest>) -> Self {
         Self { format: FORMAT, digest, references }
     }
 
-    /// Writes it, whole or not at all.
+    /// Writes the marker atomically.
     pub fn write(&self, layout: &Layout, staging: &Staging) -> Result<()> {
         let path = layout.held(&self.digest);
         fs::rename(staging.write_synced(&manifest::write(self)?)?, &path).map_err(io_error("write", &path))
     }
 
-    /// Every one that is complete. One that is not, or cannot be read, is removed.
+    /// Loads the markers of all complete manifests. Incomplete or malformed markers are deleted.
     pub fn load_all(layout: &Layout) -> Result<Vec<Self>> {
         let dir = layout.dir.join("held");
         let mut found = Vec::new();
@@ -154,7 +155,7 @@ impl HeldMarker {
         Ok(found)
     }
 
-    /// Everything that stays because of it.
+    /// Returns the digests of the manifest and of all blobs that it retains.
     pub fn blobs(&self) -> impl Iterator<Item = &Digest> {
         std::iter::once(&self.digest).chain(&self.references)
     }

@@ -1,4 +1,5 @@
-//! The store itself: what is complete, in memory, as the markers on disk say, and what must stay.
+//! The content store: an in-memory index of the complete images, loaded from their markers, and of the content that must not be
+//! pruned.
 
 pub mod driver_api;
 pub mod layout;
@@ -34,28 +35,29 @@ use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard},
 };
 
-/// How a store is set up.
+/// The configuration of a content store.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where it is: `/var/lib/roost/images`. On a file system with extended attributes.
+    /// The store's directory, such as `/var/lib/roost/images`. Its file system must support extended attributes.
     pub dir: PathBuf,
-    /// Program and first arguments of the confined process: one that ends in [`crate::unpack::main`] with the further
-    /// arguments it is given.
+    /// The program and leading arguments of the confined unpack process. It must pass its remaining arguments to
+    /// [`crate::unpack::main`].
     pub unpack: Vec<OsString>,
-    /// Where package sources are configured, laid out like `/etc/apt`; that one when absent.
+    /// The directory of the apt configuration. Defaults to `/etc/apt`.
     pub apt_sources: Option<PathBuf>,
-    /// Program that makes base systems: `mmdebstrap`.
+    /// The `mmdebstrap` program, which builds base images.
     pub mmdebstrap: OsString,
-    /// Network namespace to make base systems in, where package sources can be reached; the caller's own when absent.
+    /// The network namespace in which base images are built, and from which package sources are reachable. Defaults to that of
+    /// this process.
     pub network: Option<PathBuf>,
-    /// Most bytes one layer may unpack to; less when the disk has less.
+    /// The maximum unpacked size of one layer. The effective limit is lower if the disk has less free space.
     pub max_unpacked: Bytes,
-    /// How other registries are reached.
+    /// The settings for connections to external registries.
     pub registry: crate::RegistryOptions,
 }
 
 impl Options {
-    /// A store in `dir` with the helper `unpack`, and defaults for the rest.
+    /// Creates options for a store in `dir` with the helper command `unpack`, and defaults for the rest.
     pub fn new(dir: impl Into<PathBuf>, unpack: Vec<OsString>) -> Self {
         Self {
             dir: dir.into(),
@@ -69,15 +71,15 @@ impl Options {
     }
 }
 
-/// Images on this server. One process at a time has a store open.
+/// The store of images on this server. Only one process at a time can have it open.
 pub struct ContentStore {
     layout: Layout,
     options: Options,
     state: Mutex<State>,
-    /// Something stopped being made.
+    /// Notified when a claim on an image or layer is released.
     claim_released: Condvar,
     uploads: uploads::Table,
-    /// Markers that hold for this run of the kernel only are being made to last.
+    /// Serialises the background threads that flush new images to disk.
     flush_lock: Arc<Mutex<()>>,
     _lock: Flock<File>,
 }
@@ -85,25 +87,25 @@ pub struct ContentStore {
 #[derive(Default)]
 struct State {
     images: BTreeMap<Digest, Marker>,
-    /// What is being made be here.
+    /// The images and layers that are currently being fetched or created.
     claims: BTreeSet<ClaimKey>,
-    /// Blobs and layers that work under way found here and counts on.
+    /// Reference counts of the blobs and layers that running operations depend on. They are not pruned.
     pins: BTreeMap<Digest, usize>,
-    /// Manifests that are kept as they came.
+    /// The manifests and indexes that are stored verbatim.
     held: BTreeMap<Digest, HeldMarker>,
-    /// When what nobody needs was looked for last (`base::env::now_millis`).
+    /// The time of the last hourly sweep for unused content, from `base::env::now_millis`.
     last_sweep: u64,
 }
 
 impl State {
-    /// Names of blobs and layers that stay.
+    /// Returns the hexadecimal digests of all blobs and layers that must not be pruned.
     fn needed(&self) -> BTreeSet<String> {
         let images = self.images.values().flat_map(|m| m.blobs().chain(m.layers.iter().map(|l| &l.diff_id)));
         let held = self.held.values().flat_map(HeldMarker::blobs);
         images.chain(held).chain(self.pins.keys()).map(|d| d.hex().to_owned()).collect()
     }
 
-    /// These, and the manifests that kept indexes among them consist of.
+    /// Returns `keep` plus the content that the stored indexes in it reference.
     fn with_references(&self, keep: &BTreeSet<Digest>) -> BTreeSet<Digest> {
         let mut all = keep.clone();
         let mut next: Vec<&Digest> = keep.iter().collect();
@@ -114,7 +116,7 @@ impl State {
     }
 }
 
-/// Takes off the disk what nobody sees any more, on a thread: whoever opens a store has more urgent things to do.
+/// Deletes swept content and old staging directories on a background thread, so that opening the store is not delayed.
 fn discard_later(layout: Layout, swept: Staging) {
     let work = move || {
         drop(swept);
@@ -128,7 +130,7 @@ fn discard_later(layout: Layout, swept: Staging) {
 }
 
 impl ContentStore {
-    /// Opens the store, or makes an empty one. What an earlier process left half made is removed meanwhile.
+    /// Opens the store, creating it if necessary. Unfinished work of an earlier process is deleted in the background.
     pub fn open(options: Options) -> driver::Result<Self> {
         let (layout, lock) = Layout::open(&options.dir)?;
         let images = Marker::load_all(&layout)?.into_iter().map(|m| (m.manifest.clone(), m)).collect();
@@ -137,7 +139,7 @@ impl ContentStore {
         match prune::sweep(&layout, &state.needed()) {
             Ok(swept) if swept.is_empty()? && layout.is_old_empty()? => {}
             Ok(swept) => discard_later(layout.clone(), swept),
-            // What nobody needs goes another time; what is here can be run all the same.
+            // A full disk is not fatal: stored images can still run, and a later sweep removes the unused content.
             Err(Error::NoSpace(place)) => tracing::warn!(place, "a full disk: what nobody needs stays"),
             Err(error) => return Err(error.into()),
         }
@@ -163,12 +165,12 @@ impl ContentStore {
         &self.uploads
     }
 
-    /// Digests of manifests that are kept as they came.
+    /// Returns the digests of the manifests that are stored verbatim.
     pub(crate) fn held_digests(&self) -> Vec<Digest> {
         self.state().held.keys().cloned().collect()
     }
 
-    /// Keeps a manifest: `put` puts it in place while nothing can be swept.
+    /// Records a verbatim manifest. `put` writes its files while the state lock prevents a concurrent sweep.
     pub(crate) fn hold_with<E>(&self, held: HeldMarker, put: impl FnOnce(&HeldMarker) -> Result<(), E>) -> Result<(), E> {
         let mut state = self.state();
         put(&held)?;
@@ -176,19 +178,20 @@ impl ContentStore {
         Ok(())
     }
 
-    /// Puts a blob in place that a manifest is to follow for.
+    /// Stores a pushed blob by calling `put` with its path, and protects it from pruning until its manifest arrives.
     pub(crate) fn put_blob(&self, digest: &Digest, put: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         let _state = self.state();
         self.layout.record_arrival(digest)?;
         put(&self.layout.blob(digest))
     }
 
-    /// Bytes of a blob, if it is here.
+    /// Returns the size of a blob in bytes, or `None` if it is not in the store.
     pub(crate) fn blob_size(&self, digest: &Digest) -> Option<u64> {
         fs::metadata(self.layout.blob(digest)).ok().map(|meta| meta.len())
     }
 
-    /// The same, and it stays for a while: who asks is about to name it in a manifest.
+    /// Returns the size of a blob, and protects it from pruning for an hour. A client that checks for a blob is about to
+    /// reference it in a manifest.
     pub(crate) fn touch_blob(&self, digest: &Digest) -> Option<u64> {
         let state = self.state();
         let size = self.blob_size(digest)?;
@@ -200,7 +203,7 @@ impl ContentStore {
         Some(size)
     }
 
-    /// Removes a blob that no manifest and no work under way needs; None when one does.
+    /// Removes a blob. Returns `None`, without removing it, if a manifest or a running operation needs it.
     pub(crate) fn remove_blob(&self, digest: &Digest) -> Result<Option<()>> {
         let state = self.state();
         if state.needed().contains(digest.hex()) {
@@ -214,7 +217,7 @@ impl ContentStore {
         }
     }
 
-    /// Removes what nobody needs, once an hour.
+    /// Removes unused content, at most once an hour.
     pub(crate) fn sweep_when_due(&self) -> Result<()> {
         let trash = {
             let mut state = self.state();
@@ -228,12 +231,12 @@ impl ContentStore {
         prune::discard(&self.layout, trash).map(drop)
     }
 
-    /// Makes a marker last, once its content is on the disk: on a thread, since that takes as long as the disk does. Until
-    /// then the marker holds for this run of the kernel, which has the content in memory.
+    /// Flushes an image to disk on a background thread, because that can be slow, and then marks it durable. Until then the
+    /// marker is valid only for this boot, in which the page cache has the content.
     fn flush_in_background(&self, marker: Marker) {
         let (layout, settling) = (self.layout.clone(), Arc::clone(&self.flush_lock));
         let work = move || {
-            // One at a time: the second finds little left to write.
+            // Flush one image at a time. A later flush then has little left to write.
             let _one = settling.lock().ignore_poison();
             let settled = layout.sync().and_then(|()| marker.mark_durable(&layout));
             if let Err(error) = settled {
@@ -253,7 +256,7 @@ impl ContentStore {
         self.options.apt_sources.clone().unwrap_or_else(|| apt::DEFAULT_DIR.into())
     }
 
-    /// An error as callers see it: of a full disk they need to know whose it is, not which file came last.
+    /// Converts an error for callers. A full-disk error then names the store's directory instead of the last file written.
     pub(crate) fn driver_error(&self, error: Error) -> driver::DriverError {
         match error {
             Error::NoSpace(_) => Error::NoSpace(self.layout.dir.display().to_string()).into(),
@@ -261,22 +264,23 @@ impl ContentStore {
         }
     }
 
-    /// A panic of a caller's progress function leaves nothing half changed: the state is changed last.
+    /// Locks the state. Poisoning is ignored: the state is changed last, so a panic in a progress callback cannot leave it
+    /// inconsistent.
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().ignore_poison()
     }
 
-    /// What is known of an image that is here.
+    /// Returns the marker of a stored image.
     pub(crate) fn marker(&self, digest: &Digest) -> Option<Marker> {
         self.state().images.get(digest).cloned()
     }
 
-    /// Every image that is here.
+    /// Returns all stored images.
     pub(crate) fn images(&self) -> Vec<LocalImage> {
         self.state().images.values().map(|marker| self.local_image(marker)).collect()
     }
 
-    /// A small blob that is here.
+    /// Reads a stored blob of at most `limit` bytes into memory.
     pub(crate) fn read(&self, digest: &Digest, limit: u64) -> Result<Vec<u8>> {
         let path = self.layout.blob(digest);
         let file = File::open(&path).map_err(|_| Error::request(format!("{digest} is not in this server's image store")))?;
@@ -288,7 +292,7 @@ impl ContentStore {
         }
     }
 
-    /// Forgets all images and manifests but these, and moves out of sight what nobody needs then.
+    /// Removes all images and manifests except `keep`, and moves the content that is then unused to the returned trash directory.
     pub(crate) fn keep_only(&self, keep: &BTreeSet<Digest>) -> Result<Staging> {
         let mut state = self.state();
         let keep = state.with_references(keep);
@@ -307,13 +311,14 @@ impl ContentStore {
         prune::sweep(&self.layout, &state.needed())
     }
 
-    /// Begins to make something.
+    /// Starts a store operation with its own staging directory.
     pub(crate) fn start_work<'a>(&'a self, progress: Progress<'a>) -> Result<Work<'a>> {
         let staging = self.layout.staging()?;
         Ok(Work::new(self, staging, progress))
     }
 
-    /// The image if it is here; else the caller is the one who makes it be, until the turn is dropped.
+    /// Returns the image if it is stored, or else an exclusive claim to fetch or create it. Blocks while another thread holds
+    /// that claim.
     pub(crate) fn claim_image(&self, digest: &Digest) -> ImageClaim<'_> {
         let mut state = self.state();
         loop {
@@ -328,8 +333,8 @@ impl ContentStore {
         }
     }
 
-    /// The caller is the one who takes in these layers, those that are here excepted, until the turns are dropped: images that have
-    /// one in common and come at once bring it once. Taken in order, so that no two wait for each other.
+    /// Claims the layers that are not stored yet, so that concurrent pulls fetch a shared layer only once. Claims are taken in
+    /// sorted order to avoid deadlock.
     pub(crate) fn claim_layers<'d>(&self, diff_ids: impl IntoIterator<Item = &'d Digest>) -> Vec<ClaimGuard<'_>> {
         let ordered: BTreeSet<&Digest> = diff_ids.into_iter().collect();
         ordered.into_iter().filter_map(|diff_id| self.claim_layer(diff_id)).collect()
@@ -349,10 +354,11 @@ impl ContentStore {
         }
     }
 
-    /// An image that is here, as callers know it.
+    /// Converts a marker to the `LocalImage` that callers use.
     pub(crate) fn local_image(&self, marker: &Marker) -> LocalImage {
         let mut layers: Vec<PathBuf> = Vec::new();
-        // Overlay refuses one directory twice. Of a layer that occurs twice, what the upper one does is what remains.
+        // overlayfs rejects a duplicate lower directory. Keep the topmost occurrence of a repeated layer, which gives the same
+        // result.
         for layer in marker.layers.iter().skip(marker.lowest).rev() {
             let path = self.layout.layer(&layer.diff_id).join("fs");
             if !layers.contains(&path) {

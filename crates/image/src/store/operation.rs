@@ -1,4 +1,4 @@
-//! Images being made: whose turn it is, what work under way counts on, and the commit.
+//! Store operations in progress: exclusive claims on images and layers, pins that prevent pruning, and the commit of a new image.
 
 use super::ContentStore;
 use crate::{
@@ -27,24 +27,25 @@ use std::{
     },
 };
 
-/// Whose turn it is to make an image be here.
+/// The result of trying to claim an image.
 pub(crate) enum ImageClaim<'a> {
-    /// Nobody's: it is.
+    /// The image is already stored.
     Stored(Box<LocalImage>),
-    /// The caller's, while this lives.
+    /// The caller must fetch or create the image, and has the exclusive right to do so until the guard is dropped.
     Acquired(ClaimGuard<'a>),
 }
 
-/// What somebody has the right to make. A configuration may claim any digest for a layer, that of a manifest too: these are two things.
+/// The subject of a claim. Images and layers have separate keys, because a configuration may give a layer any digest, even that
+/// of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ClaimKey {
-    /// With this manifest.
+    /// An image, by manifest digest.
     Image(Digest),
-    /// That unpacks to this.
+    /// A layer, by the digest of its uncompressed archive.
     Layer(Digest),
 }
 
-/// The right to make one image, or to take in one layer.
+/// The exclusive right to create one image or import one layer. It is released on drop.
 pub(crate) struct ClaimGuard<'a> {
     pub(super) store: &'a ContentStore,
     pub(super) key: ClaimKey,
@@ -57,7 +58,7 @@ impl Drop for ClaimGuard<'_> {
     }
 }
 
-/// Something being made: its staging directory, and what it counts on.
+/// One store operation in progress, with its staging directory and the content that it has pinned against pruning.
 pub(crate) struct Work<'a> {
     pub(crate) store: &'a ContentStore,
     pub(crate) staging: Staging,
@@ -81,31 +82,31 @@ impl Drop for Work<'_> {
     }
 }
 
-/// A layer in the staging directory, verified.
+/// A verified and unpacked layer in the staging directory.
 #[derive(Debug)]
 pub(crate) struct Layer {
-    /// Of the blob.
+    /// The digest of the blob.
     pub(crate) digest: Digest,
-    /// Bytes of the blob.
+    /// The size of the blob, in bytes.
     pub(crate) size: u64,
-    /// Of the uncompressed archive.
+    /// The digest of the uncompressed archive.
     pub(crate) diff_id: Digest,
     /// How the blob is compressed.
     pub(crate) compression: Compression,
-    /// The blob.
+    /// The path of the blob.
     pub(crate) blob: PathBuf,
-    /// The directory with `fs` in it.
+    /// The layer's directory. The unpacked files are in its `fs` subdirectory.
     pub(crate) dir: PathBuf,
-    /// About its content.
+    /// The unpack helper's report on the layer's content.
     pub(crate) summary: Summary,
 }
 
 /// A layer of an image to be committed.
 #[derive(Debug)]
 pub(crate) enum Part {
-    /// In the store already, and pinned.
+    /// The layer is already in the store, and pinned.
     Present(MarkedLayer),
-    /// In the staging directory.
+    /// The layer is in the staging directory.
     New(Box<Layer>),
 }
 
@@ -119,12 +120,11 @@ impl Part {
 }
 
 impl<'a> Work<'a> {
-    /// Begins it.
     pub(super) fn new(store: &'a ContentStore, staging: Staging, progress: Progress<'a>) -> Self {
         Self { store, staging, progress, pinned: Mutex::default(), cancel: AtomicBool::new(false) }
     }
 
-    /// Others that work on the same should stop.
+    /// Signals the operation's other threads to stop.
     pub(crate) fn cancel(&self) {
         self.cancel.store(true, Ordering::Relaxed);
     }
@@ -137,7 +137,8 @@ impl<'a> Work<'a> {
         &self.store.options.unpack
     }
 
-    /// Most bytes a layer may unpack to now, and whether the disk, rather than the option, is what limits it.
+    /// Returns the maximum unpacked size of a layer in bytes, and whether that limit comes from free disk space rather than from
+    /// `max_unpacked`.
     pub(crate) fn unpack_limit(&self) -> Result<(u64, bool)> {
         let dir = &self.store.layout.dir;
         let stat = nix::sys::statvfs::statvfs(dir).map_err(|e| io_error("ask for the free space of", dir)(e.into()))?;
@@ -150,12 +151,13 @@ impl<'a> Work<'a> {
         Error::NoSpace(self.store.layout.dir.display().to_string())
     }
 
-    /// The layer, if blob and content are both here and belong together; they then stay at least until this work ends.
+    /// Pins and returns a layer if a stored image has this pair of blob and diff id. The pin lasts until this operation ends.
     pub(crate) fn pin_layer(&self, blob: &Digest, diff_id: &Digest) -> Option<MarkedLayer> {
         let layout = &self.store.layout;
         let mut state = self.store.state();
         let size = fs::metadata(layout.blob(blob)).ok()?.len();
-        // Else a configuration could pair any blob with another image's layer, and so get its files.
+        // Only accept a pair that was verified before. Otherwise a configuration could pair any blob with another image's layer
+        // and gain access to its files.
         let mut verified = state.images.values().flat_map(|marker| &marker.layers);
         if !verified.any(|layer| layer.digest == *blob && layer.diff_id == *diff_id) || !layout.layer(diff_id).is_dir() {
             return None;
@@ -167,7 +169,7 @@ impl<'a> Work<'a> {
         Some(MarkedLayer { digest: blob.clone(), diff_id: diff_id.clone(), size })
     }
 
-    /// The file of a blob that is in the store; it then stays at least until this work ends.
+    /// Pins a stored blob until this operation ends, and returns its path.
     pub(crate) fn pin_blob(&self, blob: &Digest) -> Option<PathBuf> {
         let mut state = self.store.state();
         let path = self.store.layout.blob(blob);
@@ -189,7 +191,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Puts everything in place, the marker last.
+    /// Moves the manifest, configuration and new layers into the store, and writes the image's marker last.
     pub(crate) fn commit(&self, manifest: &[u8], config: &[u8], parts: Vec<Part>) -> Result<LocalImage> {
         let layout = &self.store.layout;
         let summary = Configuration::parse(config, parts.len())?.summary();
@@ -223,7 +225,7 @@ impl<'a> Work<'a> {
     }
 }
 
-/// A layer of our own making, for a manifest.
+/// Creates the manifest descriptor for a layer that this server produced.
 pub(crate) fn layer_descriptor(compression: Compression, digest: &Digest, size: u64) -> Descriptor {
     Descriptor::new(compression.layer_type(), digest.clone(), size)
 }

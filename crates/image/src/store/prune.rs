@@ -1,4 +1,4 @@
-//! Removes content no image needs: first out of sight in one rename each, then from the disk.
+//! Removes unreferenced blobs and layers in two phases: each is renamed into a trash directory, which is then deleted.
 
 use crate::{
     error::{Result, io_error},
@@ -6,16 +6,16 @@ use crate::{
 };
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
-/// So long a blob that was pushed waits for its manifest, and an upload for its next piece.
+/// How long a pushed blob is retained without a manifest, and an upload without a new chunk.
 pub const UPLOAD_TTL: Duration = Duration::from_secs(3600);
 
-/// How long ago a file was written, if it is there.
+/// Returns the time since a file was last modified, or `None` if it does not exist.
 pub fn age(path: &Path) -> Option<Duration> {
     let written = fs::metadata(path).and_then(|meta| meta.modified()).ok()?;
     Some(now().duration_since(written).unwrap_or_default())
 }
 
-/// Whether a blob still waits for its manifest. A note that is older than that goes.
+/// Whether a blob was pushed recently, so that its manifest may still follow. Deletes an expired arrival file.
 fn is_awaiting_manifest(layout: &Layout, hex: &str) -> bool {
     let note = layout.arrival_file(hex);
     match age(&note) {
@@ -28,7 +28,8 @@ fn is_awaiting_manifest(layout: &Layout, hex: &str) -> bool {
     }
 }
 
-/// Moves blobs and layers that are not needed out of sight, by hexadecimal digits. Call with the store's state held.
+/// Moves unneeded blobs and layers to a trash directory. `needed` contains hexadecimal digests. The caller must hold the store's
+/// state lock.
 pub fn sweep(layout: &Layout, needed: &BTreeSet<String>) -> Result<Staging> {
     let trash = layout.trash()?;
     for part in ["blobs/sha256", "layers"] {
@@ -44,16 +45,16 @@ pub fn sweep(layout: &Layout, needed: &BTreeSet<String>) -> Result<Staging> {
     Ok(trash)
 }
 
-/// Removes what was swept. Says how many bytes that frees.
+/// Deletes the trash directory and returns the number of bytes freed.
 pub fn discard(layout: &Layout, trash: Staging) -> Result<u64> {
     let freed = usage(&trash.dir).map_err(io_error("measure", &layout.dir))?;
     drop(trash);
     Ok(freed)
 }
 
-/// Bytes on disk of a tree. A file with several names counts by its share for each.
+/// Returns the disk usage of a directory tree, in bytes. The size of a hard-linked file is divided among its links.
 fn usage(path: &Path) -> std::io::Result<u64> {
-    // What stat counts blocks in (stat(2), st_blocks).
+    // The size of the blocks in `st_blocks` (stat(2)).
     const UNIT: u64 = 512;
     let mut sum = 0;
     for entry in fs::read_dir(path)? {

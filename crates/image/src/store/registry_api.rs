@@ -1,4 +1,4 @@
-//! The store as registries see it.
+//! Implements the registry-facing traits for the store: `Uploads`, `Content` and `Registries`.
 
 use crate::{
     error::io_error,

@@ -1,6 +1,6 @@
-//! Blobs that are pushed, in pieces: each in a file below `uploads`, hashed while it grows.
+//! Chunked blob uploads to the cluster's registry. Each upload is a file in `uploads/` that is hashed as it grows.
 //!
-//! What has come stays when a connection breaks or the process ends. Nothing of it is content before its digest is right.
+//! Received bytes survive a broken connection or a restart. An upload becomes a blob only after its digest is verified.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -26,30 +26,30 @@ use std::{
     time::Duration,
 };
 
-/// Uploads that are remembered at once: 50 clients that push six layers each leave room.
+/// The maximum number of unfinished uploads. It is well above what 50 clients need to push six layers each.
 const UPLOADS_MAX: usize = 1024;
-/// Largest blob that is taken.
+/// The maximum size of a blob, in bytes.
 const BLOB_MAX: u64 = 64 << 30;
-/// An upload is finished within so long, however slowly it grows.
+/// The maximum age of an upload, even if it still makes progress.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
-/// Part of the disk that all unfinished uploads may have together: one in so many.
+/// Unfinished uploads together may use the disk's size divided by this number.
 const DISK_SHARE_DIVISOR: u64 = 4;
-/// Bytes of an upload between two looks at what all of them have.
+/// The number of bytes that an upload receives between two checks of the disk quota.
 const QUOTA_CHECK_BYTES: u64 = 64 << 20;
-/// Pieces that are read, hashed and written.
+/// The size of the read buffer, in bytes.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Bytes in the name of an upload: nobody guesses one.
+/// The number of random bytes in an upload's name, enough to make it unguessable.
 const NAME_BYTES: usize = 16;
 
-/// Every upload that somebody has touched since the process began.
+/// The unfinished uploads that clients have used since this process started, by name.
 #[derive(Default)]
 pub struct Table(Mutex<BTreeMap<String, Arc<Mutex<Upload>>>>);
 
-/// One blob on its way in.
+/// One unfinished blob upload.
 pub struct Upload {
     path: PathBuf,
     hash: Hasher,
-    /// Finished or cancelled: whoever waited for it finds it gone.
+    /// Whether the upload was finished or cancelled. A request that was waiting for the lock then treats it as unknown.
     ended: bool,
 }
 
@@ -61,12 +61,12 @@ fn unknown() -> OciError {
     OciError::new(Code::BlobUploadUnknown, "there is no such upload: it was finished, cancelled, or left alone for an hour")
 }
 
-/// Whether an upload has come to nothing: nobody has touched it for an hour, or it has taken a day.
+/// Whether an upload has expired, because it was idle for an hour or is more than a day old.
 fn is_expired(idle: Duration, age: Duration) -> bool {
     idle > UPLOAD_TTL || age > MAX_UPLOAD_AGE
 }
 
-/// Refuses more to an upload when all that are unfinished have their share of the disk, or when it is too old.
+/// Fails if the upload at `path` is too old, or if all unfinished uploads together exceed their share of the disk.
 pub fn check_quota(layout: &Layout, path: &Path) -> Result<(), OciError> {
     if age(path) > MAX_UPLOAD_AGE {
         return Err(OciError::new(Code::BlobUploadInvalid, "the upload has taken more than a day: begin anew"));
@@ -85,14 +85,14 @@ pub fn check_quota(layout: &Layout, path: &Path) -> Result<(), OciError> {
     Err(OciError::new(Code::Toomanyrequests, message))
 }
 
-/// How long ago a file was made; nothing where the file system does not say.
+/// Returns the time since a file was created, or zero if the file system does not record it.
 fn age(path: &Path) -> Duration {
     let made = fs::metadata(path).and_then(|meta| meta.created()).ok();
     made.and_then(|made| now().duration_since(made).ok()).unwrap_or_default()
 }
 
 impl Table {
-    /// Begins one.
+    /// Starts an upload and returns its name.
     pub fn begin(&self, layout: &Layout) -> Result<String, OciError> {
         self.expire(layout)?;
         let mut table = lock(&self.0);
@@ -109,7 +109,7 @@ impl Table {
         Ok(name)
     }
 
-    /// Forgets those that have come to nothing.
+    /// Deletes expired uploads.
     pub fn expire(&self, layout: &Layout) -> Result<()> {
         let mut table = lock(&self.0);
         let dir = layout.dir.join("uploads");
@@ -125,7 +125,7 @@ impl Table {
         Ok(())
     }
 
-    /// The upload of this name, read from the disk when the process was another one when it began.
+    /// Returns the upload with this name. One that an earlier process started is loaded from disk.
     fn find(&self, layout: &Layout, name: &str) -> Result<Arc<Mutex<Upload>>, OciError> {
         if name.len() != 2 * NAME_BYTES || !name.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
             return Err(unknown());
@@ -139,7 +139,7 @@ impl Table {
         Ok(upload)
     }
 
-    /// Does something with one that is there.
+    /// Locks the upload with this name and calls `work` on it.
     pub fn with<T>(
         &self,
         layout: &Layout,
@@ -157,7 +157,7 @@ impl Table {
 }
 
 impl Upload {
-    /// Takes up one that an earlier process began.
+    /// Resumes an upload that an earlier process started, by rehashing its file. `None` if the file does not exist.
     fn resume(path: PathBuf) -> Result<Option<Self>> {
         let mut file = match File::open(&path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -173,12 +173,13 @@ impl Upload {
         Ok(Some(Self { path, hash, ended: false }))
     }
 
-    /// Bytes that have come.
+    /// Returns the number of bytes received so far.
     pub const fn received(&self) -> u64 {
         self.hash.bytes()
     }
 
-    /// Takes more, as long as there is room for it.
+    /// Appends a chunk and returns the total size. `offset`, if given, must equal the current size. `quota_check` is called
+    /// periodically and can reject the rest.
     pub fn append(
         &mut self,
         offset: Option<u64>,
@@ -221,7 +222,7 @@ impl Upload {
 
     fn write(&mut self, file: &mut File, piece: &[u8]) -> Result<()> {
         if let Err(error) = file.write_all(piece) {
-            // What is in the file and what was hashed must stay the same.
+            // Discard the partial write, so that the file matches the hashed bytes.
             file.set_len(self.received()).map_err(io_error("write to", &self.path))?;
             return Err(io_error("write to", &self.path)(error));
         }
@@ -229,7 +230,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Whether it is what it should be; gone if not. It is on its disk then, and `place` moves it away.
+    /// Verifies the digest, flushes the file to disk, and calls `place` to move it into the store. An upload with the wrong
+    /// digest is deleted.
     pub fn finish(&mut self, expected: &Digest, place: impl FnOnce(&PathBuf) -> Result<()>) -> Result<(), OciError> {
         let actual = self.hash.peek();
         if actual != *expected {
@@ -244,14 +246,14 @@ impl Upload {
         Ok(())
     }
 
-    /// Forgets it.
+    /// Cancels the upload and deletes its file.
     pub fn cancel(&mut self) -> Result<(), OciError> {
         self.ended = true;
         Ok(fs::remove_file(&self.path).map_err(io_error("remove", &self.path))?)
     }
 }
 
-/// The digest of an upload that is to be finished.
+/// Parses a digest from a client. An invalid one becomes the registry error `DIGEST_INVALID`.
 pub fn parse_digest(text: &str) -> Result<Digest, OciError> {
     text.parse().map_err(|error: Error| OciError::new(Code::DigestInvalid, error.to_string()))
 }

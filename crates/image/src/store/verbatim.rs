@@ -1,4 +1,4 @@
-//! Keeps manifests and indexes as they came: pushed ones, and the indexes images were chosen from.
+//! Stores manifests and indexes byte for byte: those that clients pushed, and the indexes from which pulled images were chosen.
 
 use crate::{
     error::{Error, io_error},
@@ -14,7 +14,7 @@ use api::{
 };
 use std::fs;
 
-/// Keeps a manifest that was pushed.
+/// Validates and stores a pushed manifest or index.
 pub fn hold(store: &ContentStore, bytes: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
     if bytes.len() as u64 > MAX_MANIFEST {
         return Err(OciError::new(Code::SizeInvalid, format!("the manifest has more than {MAX_MANIFEST} bytes")));
@@ -32,19 +32,19 @@ pub fn hold(store: &ContentStore, bytes: &[u8], media_type: &str) -> Result<Held
     Ok(describe(store, bytes, document, media_type))
 }
 
-/// A media type without parameters, in small letters, for neither parameters nor case make another of it (RFC 9110, section 8.3.1).
+/// Returns a media type in lower case and without parameters, since neither affects its identity (RFC 9110, section 8.3.1).
 fn normalise_media_type(media_type: &str) -> String {
     media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// Keeps the index an image was chosen from, and what is here of what it names.
+/// Stores the index from which an image was chosen, and retains those of its manifests that are in the store.
 pub fn hold_index(store: &ContentStore, bytes: &[u8]) -> Result<(), Error> {
     let document = Document::parse(bytes, "the index")?;
     let here = document.descriptors().filter(|descriptor| store.blob_size(&descriptor.digest).is_some()).collect();
     store_manifest(store, bytes, here).map_err(|refusal| Error::content(refusal.message))
 }
 
-/// Puts manifest and marker in place, if all it names is here.
+/// Stores the manifest and its marker. Fails unless all blobs in `named` are in the store.
 fn store_manifest(store: &ContentStore, bytes: &[u8], named: Vec<&Descriptor>) -> Result<(), OciError> {
     let layout = store.layout();
     let staging = layout.staging()?;
@@ -92,7 +92,7 @@ fn describe(store: &ContentStore, bytes: &[u8], document: Document, media_type: 
     }
 }
 
-/// What this machine would run of a manifest that is here.
+/// Returns the image that this server would run for a stored manifest or index, or the reason why it is not runnable.
 fn runnable_image(store: &ContentStore, digest: &Digest, document: Document) -> Result<Runnable, Error> {
     if !document.manifests.is_empty() {
         let chosen = manifest::choose(&document.manifests, "it")?.digest.clone();

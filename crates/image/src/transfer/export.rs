@@ -1,4 +1,5 @@
-//! Writes an image as an archive: an OCI image layout with everything as it is kept, or a docker archive with plain layers.
+//! Exports an image as a tar archive: either an OCI image layout with the blobs as stored, or a Docker archive with uncompressed
+//! layers.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -19,19 +20,19 @@ use tar::{Builder, EntryType, Header};
 
 /// Annotation that names an image in a layout (OCI image specification, annotations).
 pub const REF_NAME: &str = "org.opencontainers.image.ref.name";
-/// Nothing is nested deeper: an index, its manifests, their layers.
+/// The maximum nesting depth of indexes and manifests that is followed.
 const MAX_NESTING: usize = 4;
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// An image, and what it is called in the archive.
+/// An image to export, with its name in the archive.
 pub struct NamedImage<'a> {
-    /// Of its manifest.
+    /// The digest of the image's manifest or index.
     pub digest: &'a Digest,
-    /// With a tag as a rule.
+    /// The image name, usually with a tag.
     pub name: &'a str,
 }
 
-/// Writes it.
+/// Writes the image to `to` as an archive in the given format.
 pub fn export(store: &ContentStore, image: &NamedImage<'_>, format: ArchiveFormat, to: &mut dyn Write) -> Result<()> {
     let work = store.start_work(&|_| {})?;
     let mut tar = Builder::new(to);
@@ -46,7 +47,8 @@ fn write_error(error: io::Error) -> Error {
     Error::Remote(format!("the archive cannot be written: {error}"))
 }
 
-/// The manifest, everything it names, and what that names. None when some of it is not here.
+/// Returns the digests of a manifest and of everything that it references, transitively. `None` if any blob is missing from the
+/// store.
 fn referenced_blobs(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Digest>>> {
     let mut all = BTreeSet::from([digest.clone()]);
     let mut level = vec![digest.clone()];
@@ -71,7 +73,8 @@ fn referenced_blobs(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Diges
     Ok(Some(all.into_iter().collect()))
 }
 
-/// The digest with everything it names; of an index some of whose images are not here, this machine's image.
+/// Returns the manifest to export and all its blobs. If `digest` is an index whose images are not all in the store, this server's
+/// platform image is returned instead.
 pub fn resolve_exportable(work: &Work<'_>, digest: &Digest) -> Result<(Digest, Vec<Digest>)> {
     work.pin_blob(digest).ok_or_else(|| incomplete_error(digest))?;
     if let Some(all) = referenced_blobs(work, digest)? {
@@ -104,7 +107,7 @@ fn write_oci_layout(work: &Work<'_>, image: &NamedImage<'_>, tar: &mut Builder<&
     Ok(())
 }
 
-/// What a manifest is, by its own word, else by what it holds.
+/// Returns the media type that a manifest declares. If it declares none, the type is inferred from its fields.
 pub fn media_type(bytes: &[u8]) -> Result<String> {
     let document = Document::parse(bytes, "the manifest")?;
     let guess = if document.config.is_some() { MANIFEST_TYPE } else { INDEX_TYPE };
@@ -130,7 +133,7 @@ fn write_docker_archive(
     let diff_ids = Configuration::parse(&bytes, layers.len())?.rootfs.diff_ids;
     let names: Vec<String> = diff_ids.iter().map(|diff_id| format!("{}.tar", diff_id.hex())).collect();
     let configuration = format!("{}.json", config.digest.hex());
-    // A digest is no tag, and docker takes no archive that says so.
+    // Omit names with a digest, because Docker rejects an archive that has one in `RepoTags`.
     let tags: Vec<&str> = Some(*name).filter(|name| !name.contains('@')).into_iter().collect();
     let list = serde_json::json!([{"Config": configuration, "RepoTags": tags, "Layers": names}]);
     append_bytes(tar, "manifest.json", &manifest::write(&list)?)?;
@@ -139,7 +142,8 @@ fn write_docker_archive(
     for (layer, name) in layers.iter().zip(&names) {
         if done.insert(name) {
             here(&layer.digest)?;
-            // Twice: the archive wants to know the size before the content, and a disk may have no room for the whole.
+            // Decompress twice: the tar header needs the size before the content, and the disk may be too full for a temporary
+            // copy.
             let size = io::copy(&mut open_decompressed(work, &layer.digest)?, &mut io::sink()).map_err(write_error)?;
             append_stream(tar, name, size, open_decompressed(work, &layer.digest)?)?;
         }
@@ -173,7 +177,7 @@ fn append_stream(tar: &mut Builder<&mut dyn Write>, name: &str, size: u64, from:
     tar.append_data(&mut header(size), name, FullReader(from.take(size))).map_err(write_error)
 }
 
-/// Hands on big pieces even when what it reads gives small ones.
+/// A reader that fills the whole buffer on each call, even if the inner reader returns small chunks.
 struct FullReader<R>(R);
 
 impl<R: Read> Read for FullReader<R> {

@@ -1,4 +1,4 @@
-//! Makes an image be here from a place that has its blobs: another server, a registry, an unpacked OCI layout.
+//! Fetches an image into the store from a source of blobs: another server, a registry or an unpacked OCI layout.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -23,19 +23,19 @@ use std::{
     time::Duration,
 };
 
-/// Layers fetched at a time.
+/// The number of layers that are transferred concurrently.
 const MAX_PARALLEL_TRANSFERS: usize = 4;
-/// Times one transfer that breaks off is taken up again without having got any further.
+/// The maximum number of retries for an interrupted transfer that makes no progress.
 const MAX_TRIES: u32 = 6;
-/// Further than that counts.
+/// The number of bytes by which a transfer must advance to reset its retry count.
 const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
-/// Where blobs come from.
+/// A source from which blobs can be read by digest.
 pub trait Source: Sync {
-    /// Opens one from this byte on.
+    /// Opens a blob for reading, starting at byte `offset`.
     fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>>;
 
-    /// The file it is in, if it is on this server's disk already.
+    /// Returns the blob's path if it is already a file on this server.
     fn file(&self, _digest: &Digest) -> Option<PathBuf> {
         None
     }
@@ -46,7 +46,7 @@ pub trait Source: Sync {
     }
 }
 
-/// Another server.
+/// A blob source backed by another server of the cluster.
 struct PeerSource<'a> {
     source: &'a dyn BlobSource,
     image: &'a Digest,
@@ -66,7 +66,7 @@ impl Source for PeerSource<'_> {
     }
 }
 
-/// Makes the image with this manifest be here.
+/// Ensures that the image with this manifest digest is in the store, fetching it from `source` if necessary.
 pub fn ensure(store: &ContentStore, digest: &Digest, source: &dyn BlobSource, progress: Progress<'_>) -> Result<LocalImage> {
     let _busy = match store.claim_image(digest) {
         ImageClaim::Stored(image) => return Ok(*image),
@@ -78,11 +78,11 @@ pub fn ensure(store: &ContentStore, digest: &Digest, source: &dyn BlobSource, pr
     fetch_image(&work, &manifest, &source)
 }
 
-/// The store itself, and another place for what it lacks: blobs may be here that were pushed, or came with another image.
+/// A blob source that tries the local store first. Blobs may already be there from a push or from another image.
 pub struct LocalFirst<'a> {
-    /// Keeps what was found here.
+    /// Pins the blobs that are found locally, so that they are not pruned.
     pub work: &'a Work<'a>,
-    /// Where the rest is.
+    /// The source for blobs that the store lacks.
     pub fallback: &'a dyn Source,
 }
 
@@ -103,7 +103,8 @@ impl Source for LocalFirst<'_> {
     }
 }
 
-/// Makes the image be here from its manifest, which is known to be right. The caller has the turn.
+/// Fetches the configuration and layers of a verified manifest, and adds the image to the store. The caller must hold the claim
+/// on the image.
 pub fn fetch_image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result<LocalImage> {
     let manifest = Document::parse(bytes, "the manifest")?.manifest("the manifest")?;
     let config = read_verified(source, &manifest.config.digest, MAX_CONFIG, "the configuration")?;
@@ -133,7 +134,7 @@ fn fetch_layer(work: &Work<'_>, descriptor: &Descriptor, diff_id: &Digest, sourc
     layer.map(|layer| Part::New(Box::new(layer)))
 }
 
-/// A small blob, verified, in memory.
+/// Reads a blob of at most `limit` bytes into memory and verifies its digest.
 pub fn read_verified(source: &dyn Source, digest: &Digest, limit: u64, what: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let reader = ResumingReader::open(source, digest, 0)?;
@@ -147,7 +148,8 @@ pub fn read_verified(source: &dyn Source, digest: &Digest, limit: u64, what: &st
     Ok(bytes)
 }
 
-/// Does each job, [`PARALLEL`] at a time. The first error stops the others and is the answer.
+/// Runs the jobs, [`MAX_PARALLEL_TRANSFERS`] at a time, and returns their results in order. The first error cancels the other
+/// jobs and is returned.
 pub fn run_parallel<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> Result<T> + Sync) -> Result<Vec<T>> {
     let next = AtomicUsize::new(0);
     let done = Mutex::new(Vec::with_capacity(jobs.len()));
@@ -183,14 +185,14 @@ pub fn run_parallel<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(
     Ok(done.into_iter().map(|(_, value)| value).collect())
 }
 
-/// A transfer that is taken up again where it broke off, a bounded number of times.
+/// A blob reader that resumes an interrupted transfer at the same offset, with a limited number of retries.
 struct ResumingReader<'a> {
     source: &'a dyn Source,
     digest: &'a Digest,
-    /// Known size; 0 when it is not.
+    /// The blob's size in bytes, or 0 if unknown.
     size: u64,
     done: u64,
-    /// How far it was when it broke off last.
+    /// The offset at which the retry count was last reset.
     last_reset_offset: u64,
     reader: Box<dyn Read + Send>,
     backoff: Backoff,
@@ -247,7 +249,8 @@ impl Read for ResumingReader<'_> {
             };
             match self.resume(&error) {
                 Ok(()) => {}
-                // Ending too soon, time and again, is for the reader to judge: it knows what it wanted.
+                // The stream repeatedly ended early. Report end of file: the caller knows the expected size and reports the
+                // truncation.
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(e) => return Err(e),
             }
@@ -255,9 +258,9 @@ impl Read for ResumingReader<'_> {
     }
 }
 
-/// Digest of the manifest for this machine, found from a manifest or through indexes.
+/// Follows indexes from `start` to the manifest for this server's platform. Returns its digest and bytes.
 pub fn resolve(start: Descriptor, open: &dyn Fn(&Digest) -> Result<Vec<u8>>, what: &str) -> Result<(Digest, Vec<u8>)> {
-    /// Deepest nesting of indexes followed.
+    /// The maximum nesting depth of indexes that is followed.
     const MAX_NESTING: usize = 4;
     let mut digest = start.digest;
     for _ in 0..MAX_NESTING {

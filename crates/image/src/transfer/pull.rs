@@ -19,8 +19,8 @@ pub fn pull(store: &ContentStore, request: &PullRequest, progress: Progress<'_>)
     try_mirrors_then_origin(request, progress, |endpoint| pull_from(store, request, endpoint, progress))
 }
 
-/// The digest of the manifest that a pull would bring, unless the tag still leads to `known`. That case takes one HEAD request, which
-/// registries do not count as a pull.
+/// Returns the manifest digest that a pull would fetch, or `None` if the tag still points to `known`. That case takes one HEAD
+/// request, which registries do not count as a pull.
 pub fn check_for_update(store: &ContentStore, request: &PullRequest, known: &str) -> Result<Option<String>> {
     try_mirrors_then_origin(request, &|_| {}, |endpoint| {
         let registry = Registry::connect(&store.options().registry, endpoint, Access::Pull, &|_| {})?;
@@ -35,14 +35,14 @@ pub fn check_for_update(store: &ContentStore, request: &PullRequest, known: &str
     })
 }
 
-/// Tags that a registry has in the repository of an image.
+/// Lists the tags of the image's repository in its registry.
 pub fn tags(store: &ContentStore, request: &PullRequest) -> Result<Vec<String>> {
     Registry::connect(&store.options().registry, origin(request)?, Access::Pull, &|_| {})?.tags()
 }
 
-/// Asks each mirror once, then the image's own registry.
+/// Calls `ask` once for each mirror, and then for the image's own registry, until one succeeds.
 ///
-/// If that registry cannot be reached from here, a mirror that was only temporarily down is the last chance, and gets its retries.
+/// If that registry is unreachable, a mirror that failed only temporarily is tried again, this time with retries.
 fn try_mirrors_then_origin<T>(
     request: &PullRequest,
     progress: Progress<'_>,
@@ -69,12 +69,12 @@ fn try_mirrors_then_origin<T>(
     }
 }
 
-/// The image in the registry that its name contains.
+/// Returns the endpoint of the image in the registry that its name specifies.
 fn origin(request: &PullRequest) -> Result<Endpoint<'_>> {
     Ok(Endpoint::new(reference(&request.image)?, request.insecure, request.login.as_ref(), &request.connection))
 }
 
-/// The same image in a mirror. The login is for the registry only, and is not sent there.
+/// Returns the endpoint of the image in a mirror. The login is only for the image's own registry, and is not sent to mirrors.
 fn mirror<'a>(request: &'a PullRequest, url: &str) -> Result<Endpoint<'a>> {
     let named = reference(&request.image)?;
     let (host, is_plain) = external::parse_address(url).map_err(|error| Error::request(error.message))?;
@@ -114,12 +114,12 @@ fn resolve(registry: &Registry<'_>, top: &[u8], request: &PullRequest) -> Result
     fetch::resolve(Descriptor::new("", digest.clone(), top.len() as u64), &open, &format!("image {}", request.image))
 }
 
-/// The reference, with the well-known registry when it names none.
+/// Parses an image reference. The registry defaults to Docker Hub.
 pub fn reference(text: &str) -> Result<Reference> {
     let bad = |why: &dyn std::fmt::Display| Error::request(format!("{text:?} is not an image in a registry: {why}"));
     api::image::normalise(text).map_err(|e| Error::request(e.to_string()))?;
     let reference: Reference = text.parse().map_err(|e| bad(&e))?;
-    // A first part with capital letters but neither dot nor port is no registry, and is taken for a part of the name.
+    // The parser treats an upper-case first component without a dot or port as part of the repository name, so reject it here.
     if !api::image::registry::is_repository(reference.repository()) {
         return Err(bad(&format_args!("{:?} is not the name of a repository, which has small letters", reference.repository())));
     }

@@ -1,4 +1,5 @@
-//! Pushes to a registry (OCI distribution specification, "Pushing"): only what it lacks, manifests last.
+//! Pushes an image to a registry (OCI distribution specification, "Pushing"). Only missing blobs are uploaded, and manifests are
+//! uploaded last.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -15,13 +16,13 @@ use api::{image::ImageProgress, view::PushRequest};
 use driver::image::Progress;
 use std::cell::Cell;
 
-/// Bytes between two lines of progress.
+/// The number of bytes between two progress reports.
 const PROGRESS_STEP: u64 = 1 << 20;
-/// Deepest nesting of indexes.
+/// The maximum nesting depth of indexes.
 const MAX_NESTING: usize = 3;
 
-/// Pushes an image that is here. An index goes with all its images, or, when some of them are not here, only this machine's
-/// image goes. Gives the digest the tag leads to there.
+/// Pushes a stored image and returns the digest that the remote tag now points to. An index is pushed with all its images. If
+/// some of them are not in the store, only the image for this server's platform is pushed.
 pub fn push(store: &ContentStore, request: &PushRequest, progress: Progress<'_>) -> Result<String> {
     let to = reference(&request.to)?;
     if to.digest().is_some() {
@@ -42,7 +43,7 @@ pub fn push(store: &ContentStore, request: &PushRequest, progress: Progress<'_>)
     Ok(digest.to_string())
 }
 
-/// Pushes what a manifest names; inner manifests by their digests.
+/// Pushes everything that a manifest references. Child manifests are pushed by digest.
 fn push_references(work: &Work<'_>, registry: &Registry<'_>, digest: &Digest, depth: usize) -> Result<()> {
     if depth > MAX_NESTING {
         return Err(Error::content(format!("the image has indexes within indexes more than {MAX_NESTING} deep")));

@@ -1,4 +1,4 @@
-//! Gives up everything the process does not need: other files, the network, capabilities, and growth without bound.
+//! Confines the unpack process: changes its root, isolates its namespaces, drops capabilities and sets resource limits.
 
 use super::Failure;
 use nix::{
@@ -13,18 +13,18 @@ use nix::{
 };
 use std::{io, path::Path};
 
-/// Capabilities kept (capability.h): to give files their owners (CHOWN), write in directories whose mode forbids it
-/// (DAC_OVERRIDE), set modes and times of files given away (FOWNER), keep set-group-id bits (FSETID), set file
-/// capabilities (SETFCAP). Not MKNOD: whiteouts (device 0/0) need none since Linux 5.8, and so the kernel refuses all others.
+/// The capabilities that the helper retains (capability.h): CHOWN to set owners, DAC_OVERRIDE to write in read-only directories,
+/// FOWNER to set modes and times of other users' files, FSETID to keep set-group-id bits, and SETFCAP to set file capabilities.
+/// MKNOD is dropped, so the kernel rejects all device nodes except whiteouts (0/0), which need no capability since Linux 5.8.
 const RETAINED_CAPABILITIES: [u32; 5] = [0, 1, 3, 4, 31];
-/// Capability numbers the kernel may know; more than it does today, and unknown ones are passed over.
+/// An upper bound for capability numbers. The kernel defines fewer, and unknown numbers are ignored.
 const MAX_CAPABILITIES: u32 = 64;
-/// Open files: parents of the entry being made, and little else.
+/// The limit on open files. The helper needs little more than the parent directories of the current entry.
 const MAX_OPEN_FILES: u64 = 64;
-/// Address space: buffers, and the list of directories whose times are set at the end.
+/// The address space limit, in bytes. It covers buffers and the list of directories whose timestamps are set at the end.
 const MAX_MEMORY_BYTES: u64 = 1 << 30;
 
-/// Makes `dir` the root of everything this process can name, for good.
+/// Irreversibly confines this process to `dir`, which becomes its root directory.
 pub fn enter(dir: &Path, max_file_size: u64) -> Result<(), Failure> {
     close_inherited_fds();
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(syscall_error("ask to end with the parent"))?;
@@ -45,7 +45,7 @@ fn change_root(dir: &Path) -> Result<(), Failure> {
     chdir(dir).map_err(syscall_error("enter the layer's directory"))?;
     match pivot_root(".", ".") {
         Ok(()) => umount2(".", MntFlags::MNT_DETACH).map_err(syscall_error("leave the machine's root"))?,
-        // The machine runs from its initial ramdisk, whose root cannot be exchanged, only covered.
+        // `pivot_root` fails when the machine runs from its initramfs. Mount over the root and use `chroot` instead.
         Err(nix::Error::EINVAL) => {
             mount(Some("."), "/", none, MsFlags::MS_MOVE, none).map_err(syscall_error("cover the machine's root"))?;
             chroot(".").map_err(syscall_error("leave the machine's root"))?;
@@ -56,7 +56,7 @@ fn change_root(dir: &Path) -> Result<(), Failure> {
 }
 
 fn set_limits(max_file_size: u64) -> nix::Result<()> {
-    // Growing past the limit is to be an error, not a signal.
+    // Exceeding the file size limit should return an error instead of killing the process.
     // SAFETY: ignoring a signal installs no handler.
     unsafe { signal(Signal::SIGXFSZ, SigHandler::SigIgn) }?;
     setrlimit(Resource::RLIMIT_FSIZE, max_file_size, max_file_size)?;
@@ -65,9 +65,10 @@ fn set_limits(max_file_size: u64) -> nix::Result<()> {
     setrlimit(Resource::RLIMIT_CORE, 0, 0)
 }
 
-/// Closes all but the three standard descriptors: one inherited by mistake would name something outside.
+/// Closes all file descriptors except the three standard ones. One inherited by mistake would give access to files outside the
+/// layer.
 fn close_inherited_fds() {
-    // SAFETY: nothing in this process, which has only begun, uses another descriptor.
+    // SAFETY: the process has only just started, and nothing in it uses another descriptor.
     unsafe { libc::syscall(libc::SYS_close_range, 3u32, u32::MAX, 0u32) };
 }
 
@@ -85,12 +86,12 @@ struct CapData {
     inheritable: u32,
 }
 
-/// Of the capset system call: two words of 32 (capability.h, `_LINUX_CAPABILITY_VERSION_3`).
+/// The `capset` ABI version with two 32-bit words per set (capability.h, `_LINUX_CAPABILITY_VERSION_3`).
 const CAP_VERSION: u32 = 0x2008_0522;
 
 fn drop_capabilities() -> Result<(), Failure> {
     for cap in (0..MAX_CAPABILITIES).filter(|c| !RETAINED_CAPABILITIES.contains(c)) {
-        // SAFETY: takes numbers only. EINVAL: the kernel knows no such capability.
+        // SAFETY: the call takes only integers. It fails harmlessly with EINVAL for a capability that the kernel does not define.
         unsafe { libc::prctl(libc::PR_CAPBSET_DROP, cap, 0, 0, 0) };
     }
     let word = RETAINED_CAPABILITIES.iter().fold(0u32, |word, cap| word | 1 << cap);
@@ -98,7 +99,7 @@ fn drop_capabilities() -> Result<(), Failure> {
     let low = CapData { effective: word, permitted: word, inheritable: 0 };
     let high = CapData { effective: 0, permitted: 0, inheritable: 0 };
     let data = [low, high];
-    // SAFETY: header and data have the form of version 3 and outlive the call.
+    // SAFETY: `header` and `data` have the version 3 layout and outlive the call.
     let done = unsafe { libc::syscall(libc::SYS_capset, &raw const header, data.as_ptr()) };
     if done == 0 {
         Ok(())

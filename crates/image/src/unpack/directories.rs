@@ -1,4 +1,5 @@
-//! Where entries go: directories opened beneath the root, never through a link that leads out.
+//! Opens and creates the parent directories of archive entries. Paths are resolved beneath the root, never through a link that
+//! points outside it.
 
 use super::Failure;
 use crate::format::name;
@@ -17,41 +18,40 @@ use std::{
     },
 };
 
-/// Deepest nesting that is removed when an entry takes the place of a directory.
+/// The maximum depth of a directory tree that is removed when an entry replaces it.
 const MAX_DEPTH: u32 = 1024;
 
-/// Directories whose mode is known though an archive left them out: all others are 0755.
+/// The modes of well-known directories that an archive uses without listing them. All other implicit directories get 0755.
 const KNOWN_MODES: [(&[u8], u32); 3] = [(b"tmp", 0o1777), (b"var/tmp", 0o1777), (b"root", 0o700)];
 
-/// The root, and the directory used last.
+/// Opens directories beneath the layer's root, and caches the most recently used one.
 pub struct Directories {
     root: OwnedFd,
     last: Option<(Vec<u8>, OwnedFd)>,
 }
 
-/// Bytes as a file name.
+/// Converts bytes to an `OsStr` file name.
 pub fn os_str(name: &[u8]) -> &OsStr {
     OsStr::from_bytes(name)
 }
 
 impl Directories {
-    /// The root of the confined process.
+    /// Opens the root directory of the confined process.
     pub fn new() -> Result<Self, Failure> {
         let root = open("/", OFlag::O_DIRECTORY | OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
         Ok(Self { root: root.map_err(entry_error("open", b"/"))?, last: None })
     }
 
-    /// The root.
     pub fn root(&self) -> BorrowedFd<'_> {
         self.root.as_fd()
     }
 
-    /// Something was replaced: what was known about directories may be wrong.
+    /// Clears the cached directory. Call this after replacing an entry, because the cache may then be stale.
     pub fn invalidate_cache(&mut self) {
         self.last = None;
     }
 
-    /// The directory at a clean path; it and its parents are made when missing.
+    /// Opens the directory at a normalised path, creating it and its parents if necessary.
     pub fn directory(&mut self, path: &[u8]) -> Result<BorrowedFd<'_>, Failure> {
         if path.is_empty() {
             return Ok(self.root.as_fd());
@@ -63,7 +63,7 @@ impl Directories {
         Ok(self.last.as_ref().map_or(self.root.as_fd(), |(_, fd)| fd.as_fd()))
     }
 
-    /// The directory at a clean path, if there is one.
+    /// Opens the directory at a normalised path, if it exists.
     pub fn existing(&mut self, path: &[u8]) -> Option<BorrowedFd<'_>> {
         if self.open(path).is_err() {
             return None;
@@ -101,7 +101,8 @@ impl Directories {
         nix::sys::stat::fchmod(&made, Mode::from_bits_truncate(mode)).map_err(entry_error("set the mode of", path))
     }
 
-    /// Follows symbolic links only while they stay beneath the root: an absolute one, or one that climbs out, fails (EXDEV).
+    /// Opens a directory, following symbolic links only beneath the root. An absolute link, or one that escapes the root, fails
+    /// with EXDEV.
     fn open(&self, path: &[u8]) -> nix::Result<OwnedFd> {
         let path = if path.is_empty() { b"." } else { path };
         let how = OpenHow::new()
@@ -111,7 +112,7 @@ impl Directories {
     }
 }
 
-/// What is there, if anything; links are not followed.
+/// Returns the status of a directory entry without following links, or `None` if it does not exist.
 pub fn stat_entry(dir: BorrowedFd<'_>, name: &[u8]) -> Result<Option<FileStat>, Failure> {
     match fstatat(dir, os_str(name), AtFlags::AT_SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),
@@ -120,12 +121,12 @@ pub fn stat_entry(dir: BorrowedFd<'_>, name: &[u8]) -> Result<Option<FileStat>, 
     }
 }
 
-/// The kind of what is there.
+/// Returns the file type bits of a status.
 pub fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits())
 }
 
-/// Removes what is there, and all that is in it.
+/// Removes a directory entry recursively.
 pub fn remove(dir: BorrowedFd<'_>, name: &[u8]) -> Result<(), Failure> {
     remove_at_depth(dir, name, 0)
 }
@@ -150,12 +151,12 @@ fn remove_at_depth(dir: BorrowedFd<'_>, name: &[u8], depth: u32) -> Result<(), F
     unlinkat(dir, os_str(name), UnlinkatFlags::RemoveDir).map_err(entry_error("replace", name))
 }
 
-/// An error of a call as a failure that names the entry.
+/// Returns a `map_err` function that wraps a system call error with the operation and the entry's path.
 pub fn entry_error<'a>(doing: &'a str, path: &'a [u8]) -> impl Fn(Errno) -> Failure + 'a {
     move |e| Failure::Call { what: format!("{doing} {}", path.escape_ascii()), source: e.into() }
 }
 
-/// Why a directory of the archive cannot be entered.
+/// Converts the error from opening one of the archive's directories to a failure that explains it.
 fn directory_error(path: &[u8], error: Errno) -> Failure {
     let shown = path.escape_ascii();
     match error {

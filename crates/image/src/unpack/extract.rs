@@ -1,4 +1,4 @@
-//! Makes the files of one layer from its archive.
+//! Extracts a layer's tar archive inside the confined process.
 
 use super::{
     Failure, Summary,
@@ -25,16 +25,17 @@ use std::{
     os::fd::BorrowedFd,
 };
 
-/// Most entries of one layer. A whole distribution has about 500,000.
+/// The maximum number of entries in one layer. A whole distribution has about 500,000.
 const MAX_ENTRIES: u64 = 2_000_000;
-/// Names of an init, any of which makes a tree a whole system.
+/// The paths of init programs. A layer with any of them is a system image.
 const INIT_PATHS: [&[u8]; 5] = [b"sbin/init", b"usr/sbin/init", b"bin/init", b"lib/systemd/systemd", b"usr/lib/systemd/systemd"];
-/// Programs with hundreds of names, an init's among them, which says nothing about what is to be run...
+/// Multi-call binaries. They always provide an `init` link, so such a link alone does not indicate a system image.
 const MULTI_CALL_BINARIES: [&[u8]; 2] = [b"busybox", b"toybox"];
-/// ...unless there is something that such an init starts: OpenRC, or what busybox's init runs by itself.
+/// Files that a multi-call binary's init would start: OpenRC, or BusyBox's default script. With one of them, the layer is a
+/// system image.
 const INIT_SCRIPTS: [&[u8]; 3] = [b"sbin/openrc", b"usr/sbin/openrc", b"etc/init.d/rcS"];
-/// Character devices every container is given by its runtime (OCI runtime specification, "Default Devices", and the
-/// console): an archive of a root file system may list them, and they are passed over. No other device is taken.
+/// The character devices that the runtime gives every container (OCI runtime specification, "Default Devices", plus the console).
+/// These are skipped if an archive lists them. Any other device is rejected.
 const STANDARD_DEVICES: [(&[u8], (u32, u32)); 8] = [
     (b"dev/null", (1, 3)),
     (b"dev/zero", (1, 5)),
@@ -48,19 +49,19 @@ const STANDARD_DEVICES: [(&[u8], (u32, u32)); 8] = [
 
 struct Extraction {
     dirs: Directories,
-    /// Bytes that may still be unpacked.
+    /// The number of bytes that may still be unpacked.
     remaining_bytes: u64,
     summary: Summary,
-    /// There is an init that is but a name of busybox, and something for it to start.
+    /// Whether init is a link to a multi-call binary, and whether one of [`INIT_SCRIPTS`] exists.
     applet: (bool, bool),
     opaque: BTreeSet<Vec<u8>>,
-    /// Times of directories, set last: making what is in them changes them. And their attributes, which what is made in them
-    /// would inherit.
+    /// Directory timestamps and extended attributes, which are set last. Creating children would change the timestamps, and
+    /// children would inherit the attributes.
     deferred: Vec<DeferredMetadata>,
     buffer: Vec<u8>,
 }
 
-/// What is left to do about a directory.
+/// The metadata of a directory that is set after all entries are extracted.
 struct DeferredMetadata {
     path: Vec<u8>,
     mtime: Time,
@@ -73,7 +74,7 @@ impl DeferredMetadata {
     }
 }
 
-/// Unpacks the archive into the root of the process; `limit` bounds the bytes of all files together, holes included.
+/// Unpacks the archive into the process's root directory. `limit` bounds the total size of all files, including holes.
 pub fn extract(input: impl Read, limit: u64) -> Result<Summary, Failure> {
     let mut walker = Walker::new(input);
     let mut work = Extraction {
@@ -93,7 +94,7 @@ pub fn extract(input: impl Read, limit: u64) -> Result<Summary, Failure> {
         work.extract_entry(&entry, &mut walker)?;
     }
     work.summary.marked_end = walker.has_end_marker();
-    // What follows the end marker counts in the digest only.
+    // Discard the bytes after the end marker. They matter only for the digest, which the parent computes.
     io::copy(&mut walker.into_inner(), &mut io::sink()).map_err(|e| Failure::Archive(TarError::Read(e)))?;
     work.finish()
 }
@@ -133,8 +134,8 @@ impl Extraction {
         Ok(())
     }
 
-    /// Hides a name of lower layers. What this layer itself has under that name stays (OCI image specification, layer:
-    /// whiteouts apply to lower layers only).
+    /// Creates a whiteout that hides a file of lower layers. An entry of this layer with the same name is preserved, because
+    /// whiteouts apply only to lower layers (OCI image specification, layer).
     fn create_whiteout(&mut self, dir: &[u8], hidden: &[u8]) -> Result<(), Failure> {
         let parent = self.dirs.directory(dir)?;
         match stat_entry(parent, hidden)? {
@@ -167,7 +168,8 @@ impl Extraction {
         )))
     }
 
-    /// Clears the name of what an earlier entry, or a whiteout, left there. A directory over a directory stays.
+    /// Removes an earlier entry or whiteout at the same path. An existing directory is preserved if the new entry is also a
+    /// directory.
     fn remove_existing(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
         let (dir, last) = name::split(path);
         let parent = self.dirs.directory(dir)?;
@@ -264,7 +266,7 @@ impl Extraction {
         while let Some(DeferredMetadata { path, mtime, xattrs }) = self.deferred.pop() {
             let (dir, last) = name::split(&path);
             let last = if path.is_empty() { b"." } else { last };
-            // A later entry may have taken its place, or that of a directory above.
+            // A later entry may have replaced this directory or one of its parents.
             let Some(parent) = self.dirs.existing(dir) else { continue };
             if stat_entry(parent, last)?.is_some_and(|s| kind(&s) == SFlag::S_IFDIR) {
                 set_attributes(parent, last, &xattrs)?;
@@ -308,7 +310,8 @@ fn copy(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8])
     }
 }
 
-/// Owner, then mode, then attributes with file capabilities among them: each clears the next when changed after it.
+/// Sets the owner, then the mode, then the extended attributes. The order matters, because changing the owner clears set-id bits
+/// and file capabilities.
 fn set_metadata(dir: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), Failure> {
     let id = |id: u64| {
         let bad = || Failure::Refused(format!("{} belongs to {id}, which is no user or group", entry.path.escape_ascii()));
@@ -325,7 +328,7 @@ fn set_metadata(dir: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), F
     if entry.kind == Kind::File { set_attributes(dir, name, &entry.xattrs) } else { Ok(()) }
 }
 
-/// A file system without attributes of a sort keeps none of them.
+/// Sets extended attributes. Those that the file system does not support are skipped.
 fn set_attributes(dir: BorrowedFd<'_>, name: &[u8], xattrs: &[(Vec<u8>, Vec<u8>)]) -> Result<(), Failure> {
     use std::os::fd::AsRawFd as _;
     if xattrs.is_empty() {
@@ -336,7 +339,7 @@ fn set_attributes(dir: BorrowedFd<'_>, name: &[u8], xattrs: &[(Vec<u8>, Vec<u8>)
     for (key, value) in xattrs {
         let bad = || Failure::Refused(format!("{} has an attribute with a zero byte in its name", name.escape_ascii()));
         let key = CString::new(key.as_slice()).map_err(|_| bad())?;
-        // SAFETY: key and value outlive the call; the length is the value's.
+        // SAFETY: `key` and `value` outlive the call, and the length is that of `value`.
         let done = unsafe { libc::fsetxattr(file.as_raw_fd(), key.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
         match Errno::result(done) {
             Ok(_) | Err(Errno::ENOTSUP) => {}

@@ -1,11 +1,11 @@
-//! The confined process that unpacks one layer: archives come from strangers, so the code that follows their paths runs
-//! where nothing but the layer's own directory can be named.
+//! The confined process that unpacks one layer. Archives are untrusted, so their paths are resolved in a process that can reach
+//! only the layer's directory.
 //!
-//! `main` is what the helper process runs; the rest of the crate only starts it and reads its answer. The tar bytes come on
-//! standard input, uncompressed; the outcome is one line of JSON ([`Outcome`]) on standard output.
+//! The helper process runs `main`. The rest of the crate only starts it and reads its reply. It reads an uncompressed tar archive
+//! from standard input, and prints one line of JSON ([`Outcome`]) to standard output.
 //!
-//! Trusted extended attributes need CAP_SYS_ADMIN, which the process must not have: it only says which directories are
-//! opaque, and the parent marks them, resolving each path strictly inside the layer and through no link.
+//! Setting `trusted.*` extended attributes needs CAP_SYS_ADMIN, which the helper must not have. It only reports which directories
+//! are opaque. The parent marks them, resolving each path strictly inside the layer and without following links.
 
 mod confine;
 mod directories;
@@ -21,43 +21,44 @@ use std::{
     process::ExitCode,
 };
 
-/// What became of it.
+/// The result that the unpack helper reports to its parent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Unpacked.
+    /// The archive was unpacked.
     Done(Summary),
-    /// Refused, or failed.
+    /// The archive was rejected, or unpacking failed.
     Failed {
-        /// Sentence.
+        /// The error message.
         message: String,
-        /// What kind of failure it is.
+        /// The category of the failure.
         reason: Reason,
     },
 }
 
-/// What kind of failure.
+/// The category of an unpack failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
     /// The disk is full.
     Full,
-    /// It is more than may be unpacked.
+    /// The archive exceeds the size limit.
     Limit,
-    /// The archive is at fault.
+    /// The archive is invalid.
     Archive,
     /// A system call failed.
     Call,
 }
 
-/// About a layer that has been unpacked.
+/// The unpack helper's report on an unpacked layer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Directories that hide those of lower layers, from the layer's root, in hexadecimal (names need not be UTF-8).
+    /// The opaque directories, which hide the contents of lower layers. Paths are relative to the layer's root and hex-encoded,
+    /// because they need not be UTF-8.
     pub opaque: Vec<String>,
-    /// It holds an init that is there to be run: a whole system.
+    /// Whether the layer contains a usable init system, which makes it a system image.
     pub init: bool,
-    /// Entries.
+    /// The number of entries in the archive.
     pub entries: u64,
     /// Whether the archive had an end marker.
     pub marked_end: bool,
@@ -69,18 +70,18 @@ pub enum Failure {
     /// The archive cannot be read.
     #[error(transparent)]
     Archive(#[from] TarError),
-    /// The archive holds something that is not taken.
+    /// The archive contains an entry that is not allowed.
     #[error("{0}")]
     Refused(String),
-    /// The archive holds more than may be unpacked.
+    /// The archive exceeds the size limit at this entry.
     #[error("the archive unpacks to more than is allowed: {0} is too much")]
     Limit(String),
     /// A system call failed.
     #[error("cannot {what}: {source}")]
     Call {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -98,8 +99,8 @@ impl Failure {
 
 const BUFFER: usize = 256 << 10;
 
-/// Runs the helper: `args` are the directory to unpack into (absolute, empty) and the most bytes all files may have.
-/// The process is confined for good: it must be one of its own.
+/// The entry point of the helper. `args` are the absolute path of an empty directory to unpack into, and the limit for the total
+/// size of all files in bytes. Confinement is irreversible, so this must run in a dedicated process.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     let outcome = match run(&args) {
         Ok(summary) => Outcome::Done(summary),

@@ -1,4 +1,5 @@
-//! Starts the confined unpack process, feeds it, and finishes what it must not do itself.
+//! Starts the confined unpack process and streams an archive to it. Also sets the opaque-directory attributes, for which that
+//! process lacks the privilege.
 
 use crate::{
     error::{Error, Result, io_error},
@@ -17,19 +18,20 @@ use std::{
     process::{Child, ChildStdin, Command, Stdio},
 };
 
-/// Longest answer read: a line with the opaque directories.
+/// The maximum size of the helper's reply, a JSON line that lists the opaque directories.
 const MAX_REPLY_BYTES: u64 = 64 << 20;
-/// Room in the pipe to the helper; the default is 64 KiB. More is refused to the unprivileged only.
+/// The capacity of the pipe to the helper, in bytes. The kernel's default is 64 KiB, and only privileged processes may exceed
+/// this value.
 const PIPE_CAPACITY: i32 = 1 << 20;
 
-/// A running helper. Killed when dropped before its answer was read.
+/// A running unpack helper process. It is killed if dropped before [`Self::finish`].
 pub struct Helper {
     child: Child,
     input: Option<ChildStdin>,
 }
 
 impl Helper {
-    /// Starts `command` with the directory to unpack into and the most bytes it may unpack.
+    /// Starts `command` to unpack at most `limit` bytes into the directory `root`.
     pub fn start(command: &[OsString], root: &Path, limit: u64) -> Result<Self> {
         let (program, args) = command.split_first().ok_or_else(|| Error::request("no unpack helper is configured"))?;
         let mut child = Command::new(program)
@@ -51,7 +53,8 @@ impl Helper {
         Ok(Self { child, input })
     }
 
-    /// Hands over more of the archive. False when the helper has stopped reading: its answer says why.
+    /// Writes the next part of the archive. Returns false if the helper has stopped reading; [`Self::finish`] then returns the
+    /// reason.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<bool> {
         let Some(input) = &mut self.input else { return Ok(false) };
         match input.write_all(bytes) {
@@ -61,7 +64,7 @@ impl Helper {
         }
     }
 
-    /// The archive is at its end: what became of it?
+    /// Closes the helper's input, waits for it to exit, and returns its outcome.
     pub fn finish(mut self) -> Result<Outcome> {
         self.input = None;
         let broken = |source| Error::Io { what: "cannot read the unpack helper's answer".to_owned(), source };
@@ -78,7 +81,7 @@ impl Helper {
 impl Drop for Helper {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
-            // It may have ended in between; then there is nothing to kill, and waiting is right all the same.
+            // The process may have exited in the meantime. The kill then fails, but the process must still be reaped.
             let _ended = self.child.kill();
             if let Err(error) = self.child.wait() {
                 tracing::warn!(%error, "cannot wait for the unpack helper");
@@ -87,8 +90,8 @@ impl Drop for Helper {
     }
 }
 
-/// Marks the directories the helper named as opaque (overlayfs documentation, "whiteouts and opaque directories"). The
-/// helper is not trusted: its paths are resolved strictly inside `root` and through no link.
+/// Marks the directories that the helper listed as opaque (overlayfs documentation, "whiteouts and opaque directories"). The
+/// helper is not trusted, so its paths are resolved strictly inside `root` and without following links.
 pub fn mark_opaque(root: &Path, summary: &Summary) -> Result<()> {
     let dir = File::open(root).map_err(io_error("open", root))?;
     for name in &summary.opaque {
@@ -99,22 +102,22 @@ pub fn mark_opaque(root: &Path, summary: &Summary) -> Result<()> {
             .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
         let opened = match openat2(&dir, OsStr::from_bytes(&path), how) {
             Ok(opened) => opened,
-            // A later entry took its place.
+            // A later archive entry replaced the directory.
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => continue,
             Err(e) => return Err(io_error("open a directory in", root)(e.into())),
         };
-        // SAFETY: name and value outlive the call; the length is the value's.
+        // SAFETY: the attribute name and value are static C strings, and the length 1 matches the value.
         let done = unsafe { libc::fsetxattr(opened.as_raw_fd(), c"trusted.overlay.opaque".as_ptr(), c"y".as_ptr().cast(), 1, 0) };
         Errno::result(done).map_err(|e| io_error("mark a directory as opaque in", root)(e.into()))?;
     }
     Ok(())
 }
 
-/// Whether a layer's root hides everything below.
+/// Whether a directory is marked opaque, so that it hides the contents of lower layers.
 pub fn is_opaque(root: &Path) -> bool {
     let Ok(dir) = File::open(root) else { return false };
     let mut value = [0u8; 1];
-    // SAFETY: the name outlives the call; one byte is written at most.
+    // SAFETY: the attribute name is a static C string, and the call writes at most `value.len()` bytes.
     let n =
         unsafe { libc::fgetxattr(dir.as_raw_fd(), c"trusted.overlay.opaque".as_ptr(), value.as_mut_ptr().cast(), value.len()) };
     n == 1 && value == *b"y"

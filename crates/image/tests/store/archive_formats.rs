@@ -1,4 +1,4 @@
-//! Every form of archive, and what of its content is kept.
+//! Tests importing each archive format, and which file metadata is preserved.
 
 use crate::fixtures::*;
 use api::spec::ContainerKind;
@@ -126,7 +126,7 @@ fn whiteouts_are_converted_for_overlayfs() {
     assert_eq!(xattr(&top(&image, "srv"), "trusted.overlay.opaque").unwrap(), b"y");
     assert_eq!(xattr(&top(&image, "etc"), "trusted.overlay.opaque"), None);
     assert!(!top(&image, ".wh..wh.plnk").exists());
-    // The kernel has the last word.
+    // Verify the result with a real overlayfs mount.
     let overlay = Overlay::mount(&image.layers, store.dir.path());
     let names = |dir: &str| {
         let mut names: Vec<_> =

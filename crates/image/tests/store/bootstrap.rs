@@ -1,4 +1,4 @@
-//! Base systems from packages: with a program in mmdebstrap's place for what goes wrong, and once with mmdebstrap itself.
+//! Tests building base images from packages. Most tests replace mmdebstrap with a script, and one runs the real program.
 
 use crate::fixtures::*;
 use api::{image::ImageProgress, spec::ContainerKind, view::BootstrapRequest};
@@ -37,12 +37,12 @@ fn repository(root: &Path, suite: &str, packages: &[&str]) {
     fs::write(dir.join("Packages"), packages.iter().map(entry).collect::<String>()).unwrap();
 }
 
-/// A store whose mmdebstrap is this script, on a machine with a source for bookworm only.
+/// Creates a store that runs `script` as mmdebstrap. Its apt configuration has a source for bookworm only.
 fn with_script(script: &str) -> (ContentStore, TempDir) {
     with_script_in(script, None)
 }
 
-/// The same, with a network namespace to make base systems in.
+/// Like `with_script`, with a network namespace in which base images are built.
 fn with_script_in(script: &str, network: Option<PathBuf>) -> (ContentStore, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
@@ -65,7 +65,7 @@ fn with_script_in(script: &str, network: Option<PathBuf>) -> (ContentStore, Temp
 
 #[test]
 fn a_base_system_is_made_in_the_network_that_is_given() {
-    // A process that has a network of its own until its input ends.
+    // Start a process that holds a separate network namespace until its input is closed.
     let mut other = Command::new("unshare").args(["--net", "cat"]).stdin(Stdio::piped()).spawn().unwrap();
     let network = PathBuf::from(format!("/proc/{}/ns/net", other.id()));
     let ours = fs::read_link("/proc/self/ns/net").unwrap();
@@ -84,7 +84,7 @@ fn a_base_system_is_made_in_the_network_that_is_given() {
 fn leftovers(dir: &TempDir) -> Vec<PathBuf> {
     let staging = dir.path().join("images/staging");
     let list = || -> Vec<PathBuf> { fs::read_dir(&staging).unwrap().map(|e| e.unwrap().path()).collect() };
-    // A marker that is being made to last has a place there for a moment.
+    // Poll, because the background flush of a marker briefly uses a staging directory.
     let pause = || std::thread::sleep(std::time::Duration::from_millis(10));
     (0..500)
         .find_map(|_| {
@@ -190,7 +190,7 @@ fn a_rejected_archive_kills_mmdebstrap() {
     let begun = base::env::instant();
     let error = store.bootstrap(&request("bookworm", &[], &[]), &no_progress).unwrap_err();
     assert!(begun.elapsed().as_secs() < 60, "it must not wait for the program: {error}");
-    // What the kernel was told to kill is gone in a moment.
+    // The killed processes take a moment to exit, so poll for them.
     let inside = || {
         fs::read_dir("/proc").unwrap().filter_map(|e| fs::read_link(e.ok()?.path().join("cwd")).ok()).any(|cwd| cwd == dir.path())
     };

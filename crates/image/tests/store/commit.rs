@@ -1,4 +1,4 @@
-//! Images made of what a container changed, through a real overlay where it matters.
+//! Tests committing a container's changes to an image, with a real overlayfs mount where that matters.
 
 use crate::fixtures::*;
 use api::{
@@ -31,7 +31,7 @@ fn no_change() -> ConfigChange {
     ConfigChange::default()
 }
 
-/// A writable layer with this in it.
+/// Creates a writable layer and lets `fill` populate it.
 fn upper(store: &TestStore, name: &str, fill: impl FnOnce(&Path)) -> Upper {
     let path = store.dir.path().join(name);
     fs::create_dir(&path).unwrap();
@@ -50,7 +50,7 @@ fn set_xattr(path: &Path, name: &str, value: &[u8]) {
     assert_eq!(done, 0, "{}", std::io::Error::last_os_error());
 }
 
-/// An overlay of an image, mounted.
+/// An overlayfs mount of an image, which is unmounted on drop.
 struct Mounted {
     root: PathBuf,
     upper: Upper,
@@ -67,7 +67,7 @@ impl Mounted {
         Self { root, upper: Upper { path: upper, ids: None } }
     }
 
-    /// Everything that is seen, as text.
+    /// Returns the metadata and content of every visible file as text, for comparison.
     fn describe_files(&self) -> BTreeMap<PathBuf, String> {
         let mut seen = BTreeMap::new();
         describe_dir(&self.root, Path::new(""), &mut seen);
@@ -117,7 +117,7 @@ fn base(store: &TestStore) -> LocalImage {
     store.import(&archive).unwrap()
 }
 
-/// What a container may do to its files.
+/// Applies every kind of file change that a container can make.
 fn change(root: &Path) {
     fs::write(root.join("etc/motd"), "changed").unwrap();
     fs::remove_file(root.join("etc/passwd")).unwrap();
@@ -199,7 +199,7 @@ fn the_archive_uses_oci_whiteouts() {
     assert_eq!(xattr(&root.join("old"), "trusted.overlay.opaque").as_deref(), Some(&b"y"[..]));
 }
 
-/// Names in the uppermost layer's archive, read by the machine's own tools.
+/// Lists the entries of the topmost layer's archive with the system's `tar`.
 fn top_layer_entries(store: &TestStore, image: &LocalImage) -> Vec<String> {
     let manifest: serde_json::Value = serde_json::from_reader(store.store.blob(&image.digest).unwrap()).unwrap();
     let layer = manifest["layers"].as_array().unwrap().last().unwrap().clone();
@@ -266,7 +266,7 @@ fn owners_are_mapped_to_container_ids() {
             fs::write(dir.join(file), file).unwrap();
             chown(dir.join(file), Some(owner), Some(owner)).unwrap();
         }
-        // Capabilities as root in the namespace gives them: revision 3, with that root.
+        // A file capability as set by root inside a user namespace: revision 3, with the host id of that root.
         let capability = [0x0300_0001u32, 0x400, 0, 0, 0, 100_000];
         let bytes: Vec<u8> = capability.iter().flat_map(|n| n.to_le_bytes()).collect();
         set_xattr(&dir.join("root"), "security.capability", &bytes);

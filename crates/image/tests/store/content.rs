@@ -1,4 +1,4 @@
-//! Uploads in pieces, manifests that are kept as they came, and the ways out.
+//! Tests chunked uploads, verbatim storage of pushed manifests, and export.
 
 use crate::fixtures::*;
 use api::{
@@ -22,7 +22,7 @@ fn push_blob(store: &ContentStore, bytes: &[u8]) {
     store.finish(&upload, &sha(bytes)).unwrap();
 }
 
-/// Everything of an image but its manifest.
+/// Pushes all blobs of an image except its manifest.
 fn push_parts(store: &ContentStore, blobs: &Blobs, manifest: &str) {
     for (_, bytes) in blobs.0.iter().filter(|(digest, _)| *digest != manifest) {
         push_blob(store, bytes);
@@ -39,7 +39,7 @@ fn an_upload_resumes_after_a_broken_connection_and_a_restart() {
         (refused.code, refused.message.as_str()),
         (Code::BlobUploadInvalid, "the piece begins at byte 3, but the next one is 7")
     );
-    /// Gives something and breaks.
+    /// A reader that returns three bytes and then fails.
     struct Broken(bool);
     impl Read for Broken {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
@@ -91,10 +91,10 @@ fn a_pushed_image_is_run_from_what_was_pushed() {
     assert_eq!((held.digest.as_str(), held.size), (digest.as_str(), manifest.len() as u64));
     let Runnable::Image { digest: runs, config, .. } = held.runs else { panic!("{held:?}") };
     assert_eq!((runs.as_str(), config.command.as_slice()), (digest.as_str(), &["/bin/run".to_owned()][..]));
-    // Nobody else is asked.
+    // The source is empty, so this succeeds only if the pushed blobs are used.
     let image = fixture.store.ensure(&digest, &Blobs::default(), &no_progress).unwrap();
     assert_eq!(fs::read(top(&image, "more")).unwrap(), b"more");
-    // It outlives the process, and what keeps it is its name only.
+    // The image survives a restart, and is pruned only when its digest is not in the keep list.
     fixture.wait_until_flushed();
     let TestStore { store, dir } = fixture;
     drop(store);
@@ -116,14 +116,14 @@ fn blobs_wait_an_hour_for_their_manifest() {
     let note = store.root().join("arrived").join(&sha(b"early")[7..]);
     let long_ago = UNIX_EPOCH + Duration::from_millis(base::env::now_millis()) - Duration::from_secs(3700);
     fs::File::options().write(true).open(&note).unwrap().set_modified(long_ago).unwrap();
-    // Whoever asks counts on it from now on.
+    // Checking a blob's size protects it for another hour.
     assert_eq!(store.store.size(&sha(b"early")), Some(5));
     store.store.prune(&[]).unwrap().discard().unwrap();
     assert_eq!(store.store.size(&sha(b"early")), Some(5));
     fs::File::options().write(true).open(&note).unwrap().set_modified(long_ago).unwrap();
     store.store.prune(&[]).unwrap().discard().unwrap();
     assert_eq!(store.store.size(&sha(b"early")), None);
-    // An upload that nobody touches goes with the next one.
+    // An idle upload is deleted when the next upload starts.
     let upload = store.store.begin().unwrap();
     let file = store.root().join("uploads").join(&upload);
     fs::File::options().write(true).open(&file).unwrap().set_modified(long_ago).unwrap();
@@ -131,7 +131,7 @@ fn blobs_wait_an_hour_for_their_manifest() {
     assert_eq!(store.store.received(&upload).unwrap_err().code, Code::BlobUploadUnknown);
 }
 
-/// An image for a machine of this architecture.
+/// Adds an image for this architecture. Returns its digest and its index entry.
 fn for_machine(blobs: &mut Blobs, architecture: &str) -> (String, serde_json::Value) {
     let layer = Tar::new().file("machine", architecture.as_bytes()).finish();
     let digest = blobs.image(std::slice::from_ref(&layer));
@@ -172,7 +172,7 @@ fn an_index_is_stored_whole_and_the_local_platform_runs() {
     assert_eq!(digest, own);
     let error = store.store.ensure(&other, &Blobs::default(), &no_progress).unwrap_err();
     assert_eq!(error.message, format!("the image is for linux on {there}, and this server is linux on {here}"));
-    // Whoever keeps the index keeps all of it.
+    // Keeping an index also keeps all its images.
     store.store.prune(&[sha(&index)]).unwrap().discard().unwrap();
     assert!(store.store.size(&other).is_some() && store.store.size(&own).is_some());
     let mut archive = Vec::new();
@@ -226,7 +226,7 @@ fn exported_archives_can_be_imported() {
         let again = other.import(&archive).unwrap();
         assert_eq!((again.config.clone(), again.layers.len()), (image.config.clone(), 2));
         assert_eq!(fs::read(top(&again, "more")).unwrap(), [7; 100_000]);
-        // A layout keeps every byte; a docker archive has its layers plain, so that others are made of them.
+        // An OCI layout preserves the digest. A Docker archive has uncompressed layers, so the import creates different blobs.
         assert_eq!(again.digest == image.digest, format == ArchiveFormat::Oci);
         let file = other.dir.path().join("out.tar");
         fs::write(&file, &archive).unwrap();

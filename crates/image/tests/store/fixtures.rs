@@ -1,4 +1,4 @@
-//! A store in a temporary directory, and small archives.
+//! Test fixtures: a store in a temporary directory, and builders for small archives and images.
 
 use api::image::{ImageProgress, LocalImage};
 use driver::{Archives as _, Images as _, image::BlobSource};
@@ -41,7 +41,7 @@ impl TestStore {
         self.store.import(&mut &bytes[..], "the archive", &no_progress).map_err(|e| e.message)
     }
 
-    /// Waits until every image is on the disk for good.
+    /// Waits until every image is flushed to disk and the staging directory is empty.
     pub fn wait_until_flushed(&self) {
         let marked = |entry: fs::DirEntry| fs::read_to_string(entry.path()).is_ok_and(|text| text.contains("\"boot\""));
         for _ in 0..1000 {
@@ -54,7 +54,7 @@ impl TestStore {
         panic!("images do not settle");
     }
 
-    /// Everything below the store, apart from empty directories: what a failed call must not have changed.
+    /// Returns every path in the store's directory, so that a test can check that a failed call changed nothing.
     pub fn files(&self) -> BTreeSet<PathBuf> {
         self.wait_until_flushed();
         let mut found = BTreeSet::new();
@@ -73,7 +73,7 @@ fn walk(dir: &Path, found: &mut BTreeSet<PathBuf>) {
     }
 }
 
-/// The path of a name in the image's only, or topmost, layer.
+/// Returns the path of a file in the image's topmost layer.
 pub fn top(image: &LocalImage, name: &str) -> PathBuf {
     image.layers.last().unwrap().join(name)
 }
@@ -88,7 +88,7 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// An archive in the making; names go in as they are, wicked ones too.
+/// A tar archive builder that writes names unchecked, so that tests can create malicious ones.
 pub struct Tar(Builder<Vec<u8>>);
 
 impl Tar {
@@ -154,7 +154,7 @@ impl Tar {
     }
 }
 
-/// A small root file system: a program and a file.
+/// Returns the tar archive of a small root file system, with one program and one text file.
 pub fn small_root() -> Vec<u8> {
     Tar::new().dir("bin/").file("bin/sh", b"#!shell").dir("etc/").file("etc/motd", b"hello").finish()
 }
@@ -170,7 +170,7 @@ impl Blobs {
         digest
     }
 
-    /// An image of these layers (uncompressed archives, stored with gzip). Gives the digest of its manifest.
+    /// Adds an image with these layers, which are given uncompressed and stored with gzip. Returns the manifest's digest.
     pub fn image(&mut self, layers: &[Vec<u8>]) -> String {
         let diff_ids: Vec<_> = layers.iter().map(|l| sha(l)).collect();
         let blobs: Vec<_> = layers.iter().map(|l| gzip(l)).collect();
@@ -196,7 +196,7 @@ impl Blobs {
         self.add(&serde_json::to_vec(&manifest).unwrap())
     }
 
-    /// As the archive of an OCI layout with this manifest.
+    /// Returns the blobs as an OCI layout archive whose index points to `manifest`.
     pub fn layout(&self, manifest: &str) -> Vec<u8> {
         let size = self.0[manifest].len();
         let media_type = "application/vnd.oci.image.manifest.v1+json";
@@ -221,7 +221,7 @@ impl BlobSource for Blobs {
     }
 }
 
-/// Another store as a source, as agents use it.
+/// A blob source backed by another store, as when an agent fetches from another server.
 pub struct Peer<'a>(pub &'a ContentStore);
 
 impl BlobSource for Peer<'_> {
@@ -230,7 +230,7 @@ impl BlobSource for Peer<'_> {
     }
 }
 
-/// An extended attribute, if it is there.
+/// Returns the value of an extended attribute, if it is set.
 pub fn xattr(path: &Path, name: &str) -> Option<Vec<u8>> {
     let path = std::ffi::CString::new(path.as_os_str().as_bytes()).unwrap();
     let name = std::ffi::CString::new(name).unwrap();
@@ -239,7 +239,7 @@ pub fn xattr(path: &Path, name: &str) -> Option<Vec<u8>> {
     usize::try_from(n).ok().map(|n| value[..n].to_vec())
 }
 
-/// Runs a tool to its end.
+/// Runs a program, asserts that it succeeds, and returns its standard output.
 pub fn run_tool(program: &str, args: &[&str]) -> String {
     let output = Command::new(program).args(args).output().unwrap_or_else(|e| panic!("{program}: {e}"));
     assert!(output.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr));

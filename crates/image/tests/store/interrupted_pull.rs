@@ -1,4 +1,4 @@
-//! A pull over a connection that is cut again and again, by a proxy that counts what it lets through.
+//! Tests a pull through a proxy that repeatedly cuts the connection and counts the forwarded bytes.
 
 use crate::{fixtures::*, registry::Registry};
 use api::view::PullRequest;
@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-/// A proxy that ends each connection after so many bytes of answers.
+/// A TCP proxy that closes each connection after a fixed number of response bytes.
 struct Proxy {
     address: String,
     passed: Arc<AtomicU64>,
@@ -20,7 +20,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// The threads end with the process: they only wait for connections.
+    /// Starts a proxy in front of `registry`. Its threads are not joined, and end with the test process.
     fn start(registry: &str, cut_after: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let proxy = Self { address: listener.local_addr().unwrap().to_string(), passed: Arc::default(), cuts: Arc::default() };
@@ -59,7 +59,7 @@ fn relay((mut from, mut to): (TcpStream, TcpStream), cut_after: u64, (passed, cu
 
 #[test]
 fn an_interrupted_pull_resumes_at_its_offset() {
-    /// Two layers that do not compress.
+    /// The size of each of the two incompressible layers.
     const LAYER: usize = 24 << 20;
     let registry = Registry::start();
     let noise = || -> Vec<u8> { std::iter::repeat_with(base::env::random_bytes::<1024>).take(LAYER / 1024).flatten().collect() };
@@ -71,7 +71,7 @@ fn an_interrupted_pull_resumes_at_its_offset() {
     let image = store.store.pull(&request, &no_progress).unwrap();
     assert_eq!(image.digest, digest);
     let (passed, cuts) = (proxy.passed.load(Ordering::Relaxed), proxy.cuts.load(Ordering::Relaxed));
-    // Sixteen pieces of three megabytes each; had it begun anew each time it would never have come to an end.
+    // The layers need about sixteen connections of 3 MiB each. A pull that restarted from zero each time would never finish.
     assert!(cuts >= 14, "{cuts} cuts");
     assert!(passed < 2 * LAYER as u64 + (8 << 20), "{passed} bytes for {} bytes of layers", 2 * LAYER);
 }

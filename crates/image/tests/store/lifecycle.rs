@@ -1,4 +1,4 @@
-//! Copies between servers, work shared, crashes, full disks, and what is removed.
+//! Tests copies between servers, concurrent fetches, crash recovery, full disks and pruning.
 
 use crate::fixtures::*;
 use driver::{Archives as _, Images as _, image::BlobSource};
@@ -84,7 +84,7 @@ fn only_what_is_missing_is_fetched() {
     assert_eq!(source.opened.load(Ordering::Relaxed) - before, 3, "manifest, configuration, the new layer");
 }
 
-/// Breaks off after some bytes, a few times.
+/// A blob source that interrupts large blobs halfway, `breaks` times in total.
 struct Flaky<'a> {
     blobs: &'a Blobs,
     breaks: AtomicUsize,
@@ -156,14 +156,14 @@ fn leftovers_of_a_crash_are_gone_when_the_store_is_opened() {
     assert_eq!(store.list().unwrap(), std::slice::from_ref(&image));
     let names = |part: &str| fs::read_dir(dir.join(part)).unwrap().map(|e| e.unwrap().file_name()).collect::<Vec<_>>();
     assert_eq!((names("layers").len(), names("images").len()), (1, 1), "out of sight at once");
-    // A marker that is being made to last has a place there for a moment; what is out of sight leaves as the disk allows.
+    // Poll, because the background flush briefly uses a staging directory, and old content is deleted asynchronously.
     for _ in (0..500).take_while(|_| !names("staging").is_empty() || !names("old").is_empty()) {
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
     assert_eq!((names("staging").len(), names("old").len()), (0, 0));
     assert_eq!(names("blobs/sha256").len(), 3);
     drop(store);
-    // An image that lost its content is forgotten, and can come again.
+    // An image whose layer is missing is dropped from the store, so that it can be fetched again.
     fs::remove_dir_all(image.layers[0].parent().unwrap()).unwrap();
     let store = ContentStore::open(options(&root)).unwrap();
     assert_eq!(store.list().unwrap(), []);
@@ -255,13 +255,13 @@ fn a_store_opens_repeatedly_on_a_full_disk() {
         open();
         fill(round);
     }
-    // Whoever had the directory that is kept for clearing up has died with it.
+    // Simulate a process that crashed while it was using the spare trash directory.
     fs::remove_dir(root.join("spare")).unwrap();
     fill(4);
     open();
 }
 
-/// So many bytes of an archive with one file, made while they are read.
+/// A tar archive with one large file, generated on the fly while it is read.
 struct GeneratedArchive {
     head: Vec<u8>,
     left: usize,
@@ -276,7 +276,7 @@ impl Read for GeneratedArchive {
             return Ok(n);
         }
         let n = self.left.min(into.len());
-        // The end marker is zeros; before it every eighth byte differs from piece to piece.
+        // The last 1024 bytes are the zeros of the end marker. Before them, the fill byte changes with each 512-byte block.
         let fill = if self.left > 1024 { u8::try_from(self.left / 512 % 251).unwrap() } else { 0 };
         let n = if self.left > 1024 { n.min(self.left - 1024).min(512) } else { n };
         into[..n].fill(fill);

@@ -1,4 +1,4 @@
-//! The store as its callers see it, with the real confined process. Needs root.
+//! Tests the content store through its public API, with the real confined unpack process. The tests need root.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 mod archive_formats;

@@ -1,4 +1,5 @@
-//! Archives that lie, climb out, or never end: each gets a sentence and leaves nothing.
+//! Tests malicious and damaged archives: wrong digests, path traversal, truncation and bombs. Each must give a clear error and
+//! leave no files behind.
 
 use crate::fixtures::*;
 use driver::{Archives as _, Images as _};
@@ -10,7 +11,7 @@ use std::{
 };
 use tar::EntryType;
 
-/// The sentence an archive is refused with; nothing may be left of it.
+/// Imports an archive that must be rejected, checks that no files are left behind, and returns the error message.
 fn import_error(bytes: &[u8]) -> String {
     let store = test_store();
     let before = store.files();
@@ -46,7 +47,7 @@ fn links_that_escape_are_rejected() {
     assert!(error.contains("climbs out"), "{error}");
     assert!(import_error(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").finish()).contains("circle"));
     assert!(import_error(&Tar::new().file("a", b"").file("a/x", b"").finish()).contains("no directory"));
-    // A link is replaced, never written through.
+    // A file entry replaces an existing link instead of writing to its target.
     let store = test_store();
     fs::write(out.path().join("kept"), "kept").unwrap();
     let image = store.import(&Tar::new().symlink("f", &format!("{target}/kept")).file("f", b"new").finish()).unwrap();
@@ -60,7 +61,7 @@ fn device_nodes() {
     assert!(error.contains("device node disk (8, 0)"), "{error}");
     assert!(import_error(&Tar::new().device(EntryType::Char, "dev/mem", 1, 1).finish()).contains("dev/mem"));
     assert!(import_error(&Tar::new().device(EntryType::Char, "dev/null", 1, 1).finish()).contains("dev/null"));
-    // Those every container has are passed over, not made.
+    // The standard devices that every container has are skipped, not created.
     let store = test_store();
     let image = store.import(&Tar::new().dir("dev/").device(EntryType::Char, "dev/null", 1, 3).file("x", b"").finish()).unwrap();
     assert!(!top(&image, "dev/null").exists());
@@ -134,7 +135,7 @@ fn oversized_archives_are_rejected() {
     let import = |bytes: &[u8]| store.import(&mut &bytes[..], "big", &no_progress).unwrap_err().message;
     let error = import(&gzip(&Tar::new().file("zeros", &vec![0; 2 << 20]).finish()));
     assert!(error.contains("more than is allowed: zeros is too much"), "{error}");
-    // A file that claims a petabyte and brings nothing.
+    // A sparse file that declares a petabyte but has no data.
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(EntryType::GNUSparse);
     header.set_mode(0o644);

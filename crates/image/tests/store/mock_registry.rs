@@ -1,4 +1,4 @@
-//! An HTTP server on loopback whose answers a test writes, with a registry's ordinary behaviour to fall back on.
+//! A mock registry on loopback. Tests override individual responses, and all other requests get normal registry behaviour.
 
 use crate::fixtures::{Blobs, TestStore, options, sha, small_root};
 use api::view::{PullRequest, PushRequest};
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// The head of a request.
+/// The request line and headers of a received request.
 #[derive(Clone, Debug)]
 pub struct Head {
     pub method: String,
@@ -30,13 +30,13 @@ impl Head {
         self.target.split('?').next().unwrap()
     }
 
-    /// A header by its name in lower case; empty if it is absent.
+    /// Returns the header with this lower-case name, or an empty string if it is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 }
 
-/// The bytes of an answer. The connection is closed after them.
+/// Builds a raw HTTP response with `connection: close`.
 pub fn response(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Vec<u8> {
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let length = body.as_ref().len();
@@ -44,7 +44,7 @@ pub fn response(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -
     [head.as_bytes(), body.as_ref()].concat()
 }
 
-/// An answer with an error in the specification's format.
+/// Builds an error response with the distribution specification's JSON body.
 pub fn error(status: u16, headers: &[(&str, &str)], message: &str) -> Vec<u8> {
     response(status, headers, serde_json::json!({"errors": [{"code": "UNKNOWN", "message": message}]}).to_string())
 }
@@ -56,7 +56,7 @@ pub fn image() -> (Blobs, String) {
     (blobs, digest)
 }
 
-/// What a healthy registry without authentication answers. It has the blobs of [`image`] except in the repository `empty`.
+/// Returns the response of a healthy registry without authentication. Every repository except `empty` has the blobs of [`image`].
 pub fn default_response(head: &Head, body: &mut dyn Read) -> Vec<u8> {
     let ((blobs, digest), path) = (image(), head.path());
     let mut received = Vec::new();
@@ -79,7 +79,7 @@ pub fn default_response(head: &Head, body: &mut dyn Read) -> Vec<u8> {
 
 type Handler = dyn Fn(&Head, &mut dyn Read) -> Option<Vec<u8>> + Send + Sync;
 
-/// A server that runs until it is dropped.
+/// A mock registry server that runs until it is dropped.
 pub struct Mock {
     pub address: String,
     seen: Arc<Mutex<Vec<Head>>>,
@@ -87,12 +87,12 @@ pub struct Mock {
 }
 
 impl Mock {
-    /// Speaks plain HTTP. Where the handler returns `None`, the answer is [`ordinary`].
+    /// Starts a plain HTTP server. If the handler returns `None`, [`default_response`] is used.
     pub fn start(handler: impl Fn(&Head, &mut dyn Read) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
         Self::serve(None, Arc::new(handler))
     }
 
-    /// An ordinary registry behind TLS.
+    /// Starts a registry with default responses behind TLS.
     pub fn tls(config: ServerConfig) -> Self {
         Self::serve(Some(Arc::new(config)), Arc::new(|_, _| None))
     }
@@ -113,7 +113,7 @@ impl Mock {
         mock
     }
 
-    /// The requests so far whose target contains a text.
+    /// Returns the requests received so far whose target contains `text`.
     pub fn requests(&self, text: &str) -> Vec<Head> {
         self.seen.lock().unwrap().iter().filter(|head| head.target.contains(text)).cloned().collect()
     }
@@ -122,7 +122,7 @@ impl Mock {
         PullRequest::new(&format!("{}/web:1", self.address))
     }
 
-    /// A push of an image to the repository `empty`.
+    /// Returns a request that pushes an image to the repository `empty`.
     pub fn push(&self, digest: &str) -> PushRequest {
         PushRequest { image: digest.to_owned(), to: format!("{}/empty:1", self.address), ..PushRequest::default() }
     }
@@ -158,7 +158,7 @@ fn exchange(stream: impl Read + Write, handler: &Handler, seen: &Mutex<Vec<Head>
     reader.get_mut().flush()
 }
 
-/// A store with short pauses between retries, and with its `certs.d` in its own directory.
+/// Creates a store with short pauses between retries, and with `certs.d` in its temporary directory.
 pub fn fast_retry_store() -> TestStore {
     let dir = tempfile::tempdir().unwrap();
     let registry = RegistryOptions {
@@ -169,7 +169,7 @@ pub fn fast_retry_store() -> TestStore {
     TestStore { store: ContentStore::open(image::Options { registry, ..options(&dir.path().join("images")) }).unwrap(), dir }
 }
 
-/// A store that has [`image`], and that image's digest.
+/// Creates a store that contains [`image`]. Returns it with the image's digest.
 pub fn store_with_image() -> (TestStore, String) {
     let (store, (blobs, digest)) = (fast_retry_store(), image());
     store.import(&blobs.layout(&digest)).unwrap();

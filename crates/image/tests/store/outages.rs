@@ -1,4 +1,4 @@
-//! Registries that are slow, overloaded or briefly down.
+//! Tests pulls and pushes against registries that are slow, overloaded or briefly down.
 
 use crate::{fixtures::*, mock_registry::*};
 use api::{
@@ -8,7 +8,7 @@ use api::{
 use driver::{Images as _, Registries as _};
 use std::{io::Read, sync::Mutex, time::Duration};
 
-/// Sends clients to the token service at `/token` of the same server.
+/// A mock handler that requires a bearer token, which the same server issues at `/token`.
 fn with_token_service(head: &Head) -> Option<Vec<u8>> {
     let challenge = format!(r#"Bearer realm="http://{}/token",service="mock""#, head.header("host"));
     match head.path() {
@@ -121,7 +121,7 @@ fn a_mirror_that_is_down_is_asked_only_once() {
     assert_eq!(mirror.requests("").len(), 1);
 }
 
-/// A store with an image whose layer is larger than the socket buffers of both sides, and that image's digest.
+/// Creates a store with an image whose layer is larger than the socket buffers of both sides. Returns it with the image's digest.
 fn store_with_large_image() -> (TestStore, String) {
     let (store, mut blobs, layer) = (fast_retry_store(), Blobs::default(), Tar::new().file("large", &vec![7; 24 << 20]).finish());
     let digest = blobs.image_from_blobs(std::slice::from_ref(&layer), &[sha(&layer)]);
@@ -144,7 +144,7 @@ fn an_upload_lasts_while_it_makes_progress_and_starts_over_when_it_stalls() {
         if *attempts.lock().unwrap() == 1 {
             std::thread::sleep(Duration::from_secs(60));
         }
-        // Twice as long as the stall limit in all.
+        // Read slowly, so that the upload takes twice the stall limit in total.
         let mut received = Vec::new();
         while (&mut *body).take(1 << 20).read_to_end(&mut received).unwrap() > 0 {
             std::thread::sleep(Duration::from_millis(170));

@@ -1,4 +1,4 @@
-//! Tag lists, tokens, redirects and proxies, as the distribution specification and Docker's documentation describe them.
+//! Tests tag lists, tokens, redirects and proxies against the distribution specification and Docker's documentation.
 
 use crate::{fixtures::*, mock_registry::*};
 use api::{
@@ -70,12 +70,12 @@ fn a_token_that_expires_during_a_push_is_renewed() {
     let mock = Mock::start(move |head, _| {
         let current = valid.load(Ordering::SeqCst);
         if head.path() == "/token" {
-            // me:hunter2
+            // The header value is `me:hunter2` in Base64.
             assert_eq!(head.header("authorization"), "Basic bWU6aHVudGVyMg==");
             assert!(head.target.contains("scope=repository%3Aempty%3Apull%2Cpush"), "{head:?}");
             return Some(response(200, &[], format!(r#"{{"token":"t{current}","expires_in":300}}"#)));
         }
-        // The first upload and the manifest each find their token expired.
+        // Expire the token at the first upload, and again at the manifest.
         if head.method == "PUT" && head.repeat == 0 {
             valid.fetch_add(1, Ordering::SeqCst);
         }

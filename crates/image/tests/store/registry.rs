@@ -1,4 +1,4 @@
-//! Pulls from Debian's docker-registry on loopback.
+//! Tests pulls and pushes against a real registry, Debian's docker-registry, on loopback.
 
 use crate::fixtures::*;
 use api::{
@@ -48,7 +48,7 @@ impl Registry {
         panic!("the registry does not listen");
     }
 
-    /// Pushes an image of these layers; gives the digest of its manifest.
+    /// Pushes an image with these layers, and returns the digest of its manifest.
     pub fn push(&self, name: &str, layers: &[Vec<u8>]) -> String {
         let mut blobs = Blobs::default();
         let digest = blobs.image(layers);
@@ -110,7 +110,7 @@ fn docker_manifests_and_lists_of_several_machines() {
     );
     assert_eq!(one.layers, two.layers);
     assert_ne!(one.digest, two.digest);
-    // A list of two machines' images, as Docker's own tools write it.
+    // Push a manifest list for two platforms, in the format that Docker's tools write.
     registry.push("other:1", &[Tar::new().file("other", b"machine").finish()]);
     let mut entries = Vec::new();
     for (from, architecture) in [("other:1", "s390x"), ("one:1", "amd64")] {
@@ -138,7 +138,7 @@ fn an_unresponsive_registry_fails_quickly() {
     let error = store.store.pull(&request, &no_progress).unwrap_err();
     assert_eq!(error.message, format!("registry 127.0.0.1:{port} does not answer: connection refused"));
     assert!(error.retryable);
-    // One that takes the connection and says nothing is given up as well, and long before a transfer would be.
+    // A registry that accepts the connection but never responds also fails, well before the transfer timeout.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let registry = silent.local_addr().unwrap();
     let request = PullRequest::new(&format!("{registry}/web"));
@@ -156,7 +156,7 @@ fn an_unresponsive_registry_fails_quickly() {
 fn damage_in_the_registry_is_noticed() {
     let registry = Registry::start();
     registry.push("web:1", &[small_root()]);
-    // The layer is the only blob that is no JSON.
+    // Corrupt the layer, which is the only blob that starts with the gzip magic byte.
     let blobs = registry.dir.path().join("data/docker/registry/v2/blobs/sha256");
     for dir in fs::read_dir(blobs).unwrap().flat_map(|d| fs::read_dir(d.unwrap().path()).unwrap()) {
         let path = dir.unwrap().path().join("data");

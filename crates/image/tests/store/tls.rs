@@ -1,4 +1,5 @@
-//! Registries with private CAs, self-signed certificates and client certificates. `openssl` makes the certificates.
+//! Tests registries with private CAs, self-signed certificates and client certificates. The certificates are created with
+//! `openssl`.
 
 use crate::{fixtures::*, mock_registry::*};
 use api::{image::registry::external::RegistryConnection, view::PullRequest};
@@ -28,7 +29,7 @@ impl Pki {
         run_tool("sh", &["-ec", &format!("cd \"$0\"; {script}"), &self.0.path().display().to_string()]);
     }
 
-    /// Makes `<name>.crt` and `<name>.key`. Without options, the certificate is self-signed and marked as a CA.
+    /// Creates `<name>.crt` and `<name>.key`. Without options, the certificate is self-signed and marked as a CA.
     fn create_certificate(&self, name: &str, options: &str) {
         self.run(&format!(
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -keyout {name}.key -out {name}.crt {options}"
@@ -39,7 +40,7 @@ impl Pki {
         self.0.path().join(name)
     }
 
-    /// A registry with the certificate `name`, which may require a client certificate from the CA.
+    /// Starts a mock registry with the certificate `name`. It optionally requires a client certificate from the CA.
     fn registry(&self, name: &str, requires_client: bool) -> Mock {
         let _installed_already = rustls::crypto::ring::default_provider().install_default();
         let certificate = |name: &str| CertificateDer::from_pem_file(self.file(&format!("{name}.crt"))).unwrap();

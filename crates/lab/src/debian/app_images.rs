@@ -1,15 +1,17 @@
-//! Images of apps that are made of packages once, and kept beside the base systems.
+//! App images that are built from Debian packages once and cached next to the base systems.
 
 use crate::{Lab, OUTSIDE, debian::base_cache::cache_dir};
 use std::{fs, time::Duration};
 
-/// Longest time to make an image of packages.
+/// The timeout for building an image from packages.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 
 impl Lab {
-    /// Gives the cluster the image that the store makes of an app's packages. The first test that needs it has it made, and keeps it.
+    /// Adds the image that the app store builds from an app's packages to the cluster. The first test that needs the image builds
+    /// and caches it.
     ///
-    /// An image's name is a digest of its recipe. If the store names another image than the kept one, that one replaces it.
+    /// The image's name is a digest of its recipe. If the app store returns a different name from the cached one, the new image
+    /// replaces the cached image.
     #[track_caller]
     pub fn import_app_image(&self, app: &str) {
         let file = cache_dir().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
@@ -19,7 +21,7 @@ impl Lab {
         if let Some(name) = &kept_name {
             self.command(&["image", "import", &file, name]).timeout(BUILD_TIMEOUT).run().assert_code(0);
         }
-        // `app@release` names another Debian release than the default.
+        // `app@release` selects a Debian release other than the default.
         let (app, release) = app.split_once('@').unwrap_or((app, "bookworm"));
         let request = format!(r#"{{"app": "{app}", "from": "packages", "release": "{release}"}}"#);
         let socket = self.socket("s1").display().to_string();
@@ -31,7 +33,8 @@ impl Lab {
         if kept_name.as_deref() == Some(name) {
             return;
         }
-        // A test that was cut off may have left an archive, and must not leave a name without one.
+        // Remove the name file first. An interrupted test may leave an archive without a name, but never a name without an
+        // archive.
         let _ = fs::remove_file(&named);
         let _ = fs::remove_file(&file);
         self.command(&["image", "export", name, &file]).timeout(BUILD_TIMEOUT).run().assert_code(0);

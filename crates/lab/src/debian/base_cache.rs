@@ -1,5 +1,5 @@
-//! Base systems are made from packages once and kept below the target directory, so that tests which need one are quick and do not
-//! all depend on a mirror. A script in mmdebstrap's place, first in the servers' `PATH`, does it: all else is as it really is.
+//! Caches base systems built from Debian packages below the target directory, so that tests are fast and do not all depend on a
+//! mirror. A wrapper script for `mmdebstrap`, placed first in the servers' `PATH`, does the caching. Nothing else is mocked.
 
 use std::{
     ffi::OsString,
@@ -8,7 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Keyed by what is asked for: every argument but the files that hold package sources. Kept for two weeks.
+/// The `mmdebstrap` wrapper. The cache key covers every argument except the paths of package source files. Entries expire after
+/// two weeks.
 const SCRIPT: &str = r#"#!/bin/sh
 set -eu
 kept=@KEPT@
@@ -29,12 +30,13 @@ echo "I: from $kept/$key.tar.zst" >&2
 exec zstd --quiet --decompress --stdout "$kept/$key.tar.zst"
 "#;
 
-/// Where archives are kept: `lab-images` beside the directory of the binaries under test.
+/// Returns the cache directory: `lab-images`, next to the directory of the binaries under test.
 pub fn cache_dir() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.ancestors().nth(3)?.join("lab-images"))
 }
 
-/// The `PATH` that servers of a lab are to have. Without a place to keep archives it is the test's own.
+/// Returns the `PATH` for a lab's servers, with the wrapper first. Falls back to the test's own `PATH` if the cache is
+/// unavailable.
 pub fn path() -> OsString {
     let own = std::env::var_os("PATH").unwrap_or_else(|| "/usr/sbin:/usr/bin:/sbin:/bin".into());
     match cache_dir().and_then(|kept| install_wrapper(&kept).ok()) {
@@ -47,14 +49,14 @@ pub fn path() -> OsString {
     }
 }
 
-/// Writes the script; gives its directory.
+/// Writes the wrapper script and returns the directory that contains it.
 fn install_wrapper(cache: &Path) -> std::io::Result<OsString> {
     let programs = cache.join("bin");
     fs::create_dir_all(&programs)?;
     let new = programs.join(format!("mmdebstrap.{}", std::process::id()));
     fs::write(&new, SCRIPT.replace("@KEPT@", &cache.display().to_string()))?;
     fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
-    // Other tests may be running it.
+    // Replace the script atomically, because other tests may be running it.
     fs::rename(&new, programs.join("mmdebstrap"))?;
     Ok(programs.into_os_string())
 }

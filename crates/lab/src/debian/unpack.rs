@@ -6,9 +6,9 @@ use std::{path::PathBuf, process::Command, time::Duration};
 /// Longest time to download and unpack the packages.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Unpacks packages of a Debian release once, and returns the directory that stands for `/`.
+/// Unpacks packages of a Debian release into a cache directory, once, and returns the root of the unpacked tree.
 ///
-/// The release `host` is the machine's own, and includes the dependencies that the machine lacks.
+/// The release `host` means the host's own release, and also unpacks the dependencies that the host lacks.
 #[track_caller]
 pub fn unpack_debs(release: &str, packages: &[&str]) -> PathBuf {
     let kept = cache_dir().unwrap_or_else(|| panic!("the test does not run from a target directory"));

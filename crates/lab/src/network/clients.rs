@@ -1,4 +1,4 @@
-//! Clients of published ports and of DNS that run in a thread of the test, in the network of a server or outside.
+//! HTTP and DNS clients that run on a test thread, in the network namespace of a server or of the external client.
 
 use crate::Netns;
 use std::{
@@ -12,21 +12,21 @@ use std::{
     time::Duration,
 };
 
-/// How long one request may take.
+/// The timeout for one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Failures that are written down; more are only counted.
+/// The maximum number of failure messages to record. Further failures are only counted.
 const MAX_RECORDED_FAILURES: usize = 20;
 
-/// What can be asked from the thread this is called in.
+/// A minimal HTTP and DNS client that uses the calling thread's network namespace.
 pub struct Client;
 
 impl Client {
-    /// One GET on a connection of its own: the body of an answer 200.
+    /// Sends one GET request on a new connection and returns the body. Any status other than 200 is an error.
     pub fn get(to: SocketAddr) -> io::Result<String> {
         Self::get_with_host(to, &to.to_string())
     }
 
-    /// The same, of the site of this host name.
+    /// Like [`Client::get`], with `host` as the `Host` header.
     pub fn get_with_host(to: SocketAddr, host: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect_timeout(&to, REQUEST_TIMEOUT)?;
         stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
@@ -40,7 +40,7 @@ impl Client {
         Ok(body.to_owned())
     }
 
-    /// Asks a DNS server for IPv4 addresses (RFC 1035); none when there is no such name.
+    /// Queries a DNS server for the A records of `name` (RFC 1035). Returns an empty list if the name does not exist.
     pub fn resolve(server: Ipv4Addr, name: &str) -> io::Result<Vec<Ipv4Addr>> {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
@@ -51,7 +51,7 @@ impl Client {
     }
 }
 
-/// A question for one name's addresses, recursion desired.
+/// Encodes a DNS query for the A records of `name`, with recursion desired.
 fn encode_query(name: &str) -> Vec<u8> {
     let [a, b] = base::env::random_bytes::<2>();
     let mut out = vec![a, b, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
@@ -77,7 +77,7 @@ fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-/// The addresses in an answer's first section.
+/// Returns the IPv4 addresses in the answer section of a DNS response.
 fn parse_addresses(bytes: &[u8]) -> Option<Vec<Ipv4Addr>> {
     let mut at = skip_name(bytes, 12)? + 4;
     let mut found = Vec::new();
@@ -93,27 +93,28 @@ fn parse_addresses(bytes: &[u8]) -> Option<Vec<Ipv4Addr>> {
     Some(found)
 }
 
-/// What constant requests came to.
+/// The results of a request loop.
 #[derive(Clone, Debug, Default)]
 pub struct Requests {
-    /// Answered.
+    /// The number of successful requests.
     pub good: u64,
-    /// Not answered, or wrongly.
+    /// The number of requests that failed or got a wrong response.
     pub bad: u64,
-    /// The first failures, in words.
+    /// The messages of the first failures.
     pub failures: Vec<String>,
-    /// Every body that came, each once.
+    /// The distinct response bodies.
     pub bodies: std::collections::BTreeSet<String>,
 }
 
-/// Constant requests that run until told to stop.
+/// A thread that sends requests continuously until it is stopped.
 pub struct RequestLoop {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Requests>>,
 }
 
 impl Requests {
-    /// One request after another from this place, a fresh connection each, over these ports in turn.
+    /// Starts a loop of GET requests from a network namespace. It cycles through `targets` and opens a new connection for each
+    /// request.
     pub fn start(netns: &Netns, targets: Vec<SocketAddr>) -> RequestLoop {
         Self::start_with(netns, move |n| {
             let to = targets[usize::try_from(n).unwrap_or(0) % targets.len()];
@@ -121,7 +122,8 @@ impl Requests {
         })
     }
 
-    /// One try after another from this place: a body, nothing to count, or what went wrong.
+    /// Starts a loop that calls `work` in a network namespace. `work` returns a response body, `None` for an attempt that does
+    /// not count, or an error message.
     pub fn start_with(
         netns: &Netns,
         mut work: impl FnMut(u64) -> Result<Option<String>, String> + Send + 'static,
@@ -157,7 +159,7 @@ impl Requests {
         }
     }
 
-    /// Panics unless there were at least so many requests and none was lost.
+    /// Asserts that no request failed and that at least `least` succeeded.
     #[track_caller]
     pub fn assert_none_lost(&self, least: u64) {
         eprintln!("{} of {} requests lost", self.bad, self.good + self.bad);
@@ -167,7 +169,7 @@ impl Requests {
 }
 
 impl RequestLoop {
-    /// Stops; what it came to.
+    /// Stops the loop and returns its results.
     pub fn stop(mut self) -> Requests {
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().map(JoinHandle::join);

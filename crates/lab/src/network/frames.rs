@@ -1,4 +1,4 @@
-//! Frames on a link, as a program sends and hears them that has all power over its own network, more than any container gives.
+//! Sends and receives raw Ethernet frames. This needs full control of a network namespace, which is more than any container has.
 
 use crate::{network::netns::Netns, wait::eventually_some};
 use nix::{
@@ -11,20 +11,20 @@ use std::{
     time::Duration,
 };
 
-/// Longer than a frame takes on a loaded machine.
+/// The timeout for a frame to arrive on a loaded machine.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// A number for experiments, which no program listens for (RFC 3692).
+/// An IP protocol number that is reserved for experiments (RFC 3692), so no program listens for it.
 const EXPERIMENTAL_PROTOCOL: u8 = 253;
 
-/// One end of a link.
+/// A raw packet socket bound to one network interface.
 pub struct Link {
     socket: OwnedFd,
-    /// Its own address there.
+    /// The interface's MAC address.
     pub mac: [u8; 6],
 }
 
 impl Link {
-    /// The link of this name in a network.
+    /// Opens the interface `name` in the given network namespace.
     #[track_caller]
     pub fn open(netns: &Netns, name: &str) -> Self {
         let opened = netns.run(|| {
@@ -39,19 +39,19 @@ impl Link {
         opened.unwrap_or_else(|error| panic!("link {name}: {error}"))
     }
 
-    /// Sends a frame as it is.
+    /// Sends a frame unmodified and asserts that it was sent in full.
     #[track_caller]
     pub fn send(&self, frame: &[u8]) {
         let sent = send(self.socket.as_raw_fd(), frame, MsgFlags::empty());
         assert_eq!(sent, Ok(frame.len()));
     }
 
-    /// Sends a frame, and says whether the interface's own filter let it out.
+    /// Sends a frame and returns whether the interface's egress filter let it through.
     pub fn try_send(&self, frame: &[u8]) -> bool {
         send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
     }
 
-    /// What has come and gone since the last look.
+    /// Returns the frames that the interface has sent or received since the last call.
     pub fn drain(&self) -> Vec<Vec<u8>> {
         let mut buffer = vec![0; 1 << 16];
         let next = || {
@@ -61,7 +61,7 @@ impl Link {
         std::iter::from_fn(next).collect()
     }
 
-    /// What comes in, up to this frame.
+    /// Waits for the frame `last` and returns the frames received before it.
     #[track_caller]
     pub fn receive_until(&self, last: &[u8]) -> Vec<Vec<u8>> {
         let (mut heard, mut buffer) = (Vec::new(), [0; 2048]);
@@ -78,26 +78,26 @@ impl Link {
     }
 }
 
-/// An Ethernet frame (IEEE 802.3) of a kind.
+/// Builds an Ethernet frame (IEEE 802.3) with the EtherType `kind`.
 pub fn frame(to: [u8; 6], from: [u8; 6], kind: u16, content: &[u8]) -> Vec<u8> {
     [&to[..], &from, &kind.to_be_bytes(), content].concat()
 }
 
-/// Who is on a link, by both addresses.
+/// The MAC and IP address of a host on a link.
 #[derive(Clone, Copy)]
 pub struct Station {
-    /// The link's.
+    /// The link-layer address.
     pub mac: [u8; 6],
-    /// The network's.
+    /// The IP address.
     pub address: Ipv4Addr,
 }
 
-/// "I am `from`" (RFC 826): an answer to somebody who never asked.
+/// Builds an unsolicited ARP reply (RFC 826) that announces `from` to `to`.
 pub fn arp(from: Station, to: Station) -> Vec<u8> {
     [&[0, 1, 8, 0, 6, 4, 0, 2][..], &from.mac, &from.address.octets(), &to.mac, &to.address.octets()].concat()
 }
 
-/// An IPv4 packet (RFC 791) that says something to nobody's program.
+/// Builds an IPv4 packet (RFC 791) with an experimental protocol number, which no program handles.
 pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
     let length = u16::try_from(20 + payload.len()).unwrap_or(u16::MAX).to_be_bytes();
     let mut packet =
@@ -111,8 +111,8 @@ pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
     packet
 }
 
-/// An IPv6 packet (RFC 8200) to everybody on the link with an ICMPv6 message of this kind: 134 advertises a router, 136 a neighbour
-/// (RFC 4861).
+/// Builds an IPv6 packet (RFC 8200) to the all-nodes multicast address with an ICMPv6 message of type `kind`. Type 134 is a
+/// router advertisement and 136 a neighbour advertisement (RFC 4861).
 pub fn icmpv6(kind: u8, from: u16) -> Vec<u8> {
     let mut packet = vec![0x60, 0, 0, 0, 0, 24, 58, 255, 0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     packet.extend(from.to_be_bytes());

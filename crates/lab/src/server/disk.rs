@@ -1,4 +1,4 @@
-//! Small disks for servers, so that one can be filled in a moment, and only that server's.
+//! Small tmpfs disks for servers, so that a test can quickly fill one server's disk without affecting the others.
 
 use crate::{Lab, eventually};
 use nix::mount::{MsFlags, mount};
@@ -10,11 +10,12 @@ use std::{
     time::Duration,
 };
 
-/// A server starts again within this time, on a loaded machine too.
+/// The timeout for restarting the servers on a loaded machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Lab {
-    /// Gives servers a disk of this many megabytes and files each, with what was on the old one. They are off for a moment.
+    /// Moves each server's state directory to a tmpfs limited to `megabytes` and to `files` inodes. The servers are stopped
+    /// briefly for this.
     #[track_caller]
     pub fn use_small_disks(&self, megabytes: u32, files: u32) {
         for server in self.servers() {
@@ -47,11 +48,11 @@ fn copy(from: &Path, to: &Path) {
     );
 }
 
-/// Everything that was free on a disk, until this is dropped.
+/// A guard that keeps a disk full until it is dropped.
 pub struct FullDisk(PathBuf);
 
 impl FullDisk {
-    /// Takes all room: bytes, and files as well.
+    /// Uses up all free bytes and inodes of the file system at `disk`.
     #[track_caller]
     pub fn fill(disk: &Path) -> Self {
         let directory = disk.join("filled by a test");

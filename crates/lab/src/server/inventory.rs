@@ -1,21 +1,22 @@
-//! What is on a server: compared before and after, what containers have left behind.
+//! Lists a server's processes, links, rules, mounts and files, so that tests can detect what containers leave behind.
 
 use crate::Lab;
 use std::{collections::BTreeSet, time::Duration};
 
-/// Time between two looks, each of which runs some programs.
+/// The interval between two inventories. Each one runs several programs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Everything on a server that containers can leave something in, each thing in words.
+/// A list of everything on a server that containers could leak, with one line of text per item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     items: BTreeSet<String>,
 }
 
-/// Roost's own processes of a server: what may be there without any container.
+/// The first arguments of the Roost processes that may run on a server without any container.
 const ROOST_PROCESSES: [&str; 4] = ["sandbox-init", "daemon", "manager", "agent"];
-/// Looks at links, addresses, forwarding entries, rules, mounts, control groups and folders, a line for each thing. Of mounts those
-/// below our own directories: a server that was off has the machine's mounts of when it began again, those of other sandboxes and tests among them.
+/// A script that prints one line for each link, address, forwarding entry, nftables rule, mount, cgroup and state file. It lists
+/// only mounts below Roost's directories, because a restarted server inherits the host's current mounts, including those of other
+/// sandboxes and tests.
 const INVENTORY_SCRIPT: &str = "
 ip -brief link | sed 's/[@ ].*//'
 ip -oneline -4 address | awk '{print $2, $4}'
@@ -27,7 +28,7 @@ find /run/roost /var/lib/roost/builds/work /var/lib/roost/builds/pods /var/lib/r
 ";
 
 impl Lab {
-    /// What is on a server, to be compared with what was there before.
+    /// Takes an inventory of a server, for comparison with an earlier or later one.
     #[track_caller]
     pub fn inventory(&self, server: &str) -> Inventory {
         let others =
@@ -41,12 +42,12 @@ impl Lab {
 }
 
 impl Inventory {
-    /// What is there now and was not then.
+    /// Returns the items that are in this inventory but not in `before`.
     pub fn added_since(&self, before: &Self) -> Vec<String> {
         self.items.difference(&before.items).cloned().collect()
     }
 
-    /// Waits until a server has nothing that it did not have before; panics with what is left.
+    /// Waits until the server has no items beyond those in this inventory. Panics with the leftovers after `deadline`.
     #[track_caller]
     pub fn assert_no_leaks(&self, lab: &Lab, server: &str, deadline: Duration) {
         let began = base::env::instant();

@@ -1,4 +1,4 @@
-//! Processes of a server as the machine sees them.
+//! Finds and signals a server's processes from the host.
 
 use nix::{
     sys::signal::{Signal, kill},
@@ -6,38 +6,38 @@ use nix::{
 };
 use std::{collections::BTreeMap, fs};
 
-/// A process, by number and start time, so that a number used anew is another process.
+/// A process identified by PID and start time, so that a reused PID is not mistaken for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// As the machine numbers it.
+    /// The PID in the host's namespace.
     pub pid: i32,
-    /// When it was started, in the kernel's ticks.
+    /// The start time, in clock ticks since boot.
     pub start: u64,
     /// Program and arguments.
     pub argv: Vec<String>,
 }
 
 impl Process {
-    /// Whether it is Roost's own with this first argument.
+    /// Whether this is a `roost` process whose first argument is `word`.
     pub fn is_roost(&self, word: &str) -> bool {
         let own = self.argv.first().is_some_and(|program| program.rsplit('/').next() == Some("roost"));
         own && self.argv.get(1).is_some_and(|first| first == word)
     }
 
-    /// Whether it still runs.
+    /// Whether the process is still running.
     pub fn is_alive(&self) -> bool {
         start_time(self.pid) == Some(self.start)
     }
 
-    /// Sends a signal, unless it has ended.
+    /// Sends a signal if the process is still running.
     pub fn try_signal(&self, signal: Signal) {
         if self.is_alive() {
-            // It may end at this very moment, which is as good.
+            // The process may exit just now, so errors are ignored.
             let _ = kill(Pid::from_raw(self.pid), signal);
         }
     }
 
-    /// Sends a signal.
+    /// Sends a signal. Panics if the process has exited.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         assert!(self.is_alive(), "process {} ended before it could be sent {signal}", self.pid);
@@ -45,12 +45,12 @@ impl Process {
     }
 }
 
-/// When a process was started, in the kernel's ticks since boot; none when there is no such process, or only its remains.
+/// Returns the start time of a process in clock ticks since boot, or `None` if the process does not exist or is a zombie.
 pub fn start_time(pid: i32) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = text.rsplit_once(") ")?.1.split(' ');
     (fields.next()? != "Z").then_some(())?;
-    // Field 22, proc(5); the one after the state is number 4.
+    // The start time is field 22 in proc(5). The iterator is at field 4, just after the state.
     fields.nth(18)?.parse().ok()
 }
 
@@ -59,7 +59,7 @@ fn parent(pid: i32) -> Option<i32> {
     text.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
-/// All processes below this one, and itself.
+/// Returns the process `top` and all its descendants.
 pub fn process_tree(top: i32) -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());

@@ -1,4 +1,4 @@
-//! The role `deploy:web` at work, and its attempts to get further.
+//! Tests that the role `deploy:web` can deploy its own job and cannot escalate its privileges.
 
 use crate::{REGISTRY, add_context, assert_fails, curl, file, laptop, ok, words};
 use lab::{Lab, OUTSIDE, RootFs};
@@ -54,7 +54,8 @@ fn a_digest_gives_no_access_to_other_repositories(lab: &Lab, token: &str, admin:
     assert_eq!(attempts(admin), [201, 201, 200]);
 }
 
-/// The manifest names only blobs of the token's own, but its configuration names a foreign layer by its unpacked digest.
+/// Pushes a manifest that lists only the token's own blobs, but whose configuration refers to another repository's layer by its
+/// diff ID. Running the image must fail.
 fn a_copied_configuration_gives_no_layer_access(lab: &Lab, token: &str, admin: &str, foreign: &str) {
     let own = format!("{REGISTRY}/v2/team/web");
     let mut forged: Value = serde_json::from_str(&curl(lab, token, &[&format!("{own}/manifests/2")]).1).unwrap();

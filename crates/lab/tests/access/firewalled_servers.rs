@@ -22,12 +22,12 @@ fn put_s3_behind_nat(lab: &Lab) {
     lab.exec_on(OUTSIDE, &["nft", "-f", "-"]).stdin(ROUTER).run().assert_code(0);
     shell(lab, OUTSIDE, "ip link set p3 nomaster; ip address add 172.16.3.1/24 dev p3");
     shell(lab, "s3", "ip address flush eth0; ip address add 172.16.3.2/24 dev eth0; ip route add default via 172.16.3.1");
-    // The bridge has the MAC address of one of its ports, so it may have another now.
+    // A bridge takes the MAC address of one of its ports, so removing a port may have changed it.
     shell(lab, "s1", "ip neighbour flush dev eth0");
     lab.command_on("s3", &["join", &ok(lab, "token create"), "--name", "s3"]).run().assert_code(0);
 }
 
-/// Every SYN that leaves or reaches a server.
+/// Starts capturing every TCP SYN that the server sends or receives.
 fn capture_syns(lab: &Lab, server: &str) -> Background {
     let dump = lab
         .exec_on(server, &words("tcpdump -Z root -lnq --immediate-mode -s 96 -i eth0 tcp[tcpflags]&(tcp-syn|tcp-ack)==tcp-syn"))
@@ -53,7 +53,7 @@ fn the_agent_opens_every_connection() {
     run("s2:two", "from-s3");
     assert_fails(lab.roost(&["logs", "two"]), 8, "roost server set s2 roost.inbound=false");
     ok(&lab, "server set s2 roost.inbound=false");
-    // A connection that was begun before the label, such as for a copy of the image, repeats its SYN until it times out.
+    // A connection opened before the label was set, for example to copy the image, retransmits its SYN until it times out.
     let is_calling = || !lab.exec_on("s1", &words("ss -Htn state syn-sent")).run().assert_code(0).stdout.is_empty();
     eventually(TIMEOUT, "earlier calls have ended", || !is_calling());
     let captures = ["s1", "s2", "s3"].map(|server| capture_syns(&lab, server));
@@ -70,7 +70,7 @@ fn the_agent_opens_every_connection() {
         callbacks_survive_nat_timeouts_and_a_restart(&lab);
     }
     lab.sandbox(&["cut", "s2"]).run().assert_code(0);
-    // Less than an absent agent is waited for.
+    // This deadline is shorter than the manager's grace period for an absent agent.
     eventually(Duration::from_secs(25), "s2 is lost", || lab.server_views()[1].liveness == Liveness::Lost);
     let seen = captures.map(|dump| dump.stdout()).concat();
     let (to_manager, others): (Vec<_>, Vec<_>) =

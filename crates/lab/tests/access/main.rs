@@ -1,4 +1,4 @@
-//! Access from elsewhere: contexts, API tokens and their roles, and servers that accept no inbound connection.
+//! Tests of remote access: contexts, API tokens and their roles, and servers that accept no inbound connections.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -10,7 +10,7 @@ mod roles;
 use lab::{Lab, OUTSIDE, Output, TestCommand, Window, command_line::words, eventually};
 use std::{fs, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(40);
 const API: &str = "https://10.200.0.1:7443";
 const REGISTRY: &str = "https://10.200.0.1:7445";
@@ -25,12 +25,12 @@ fn assert_fails(out: Output, code: i32, message: &str) {
     assert!(out.code == code && out.stderr.contains(message), "expected {code}: {message}\n{out}");
 }
 
-/// A path in the lab's folder.
+/// Returns the path of `name` in the lab's temporary directory.
 fn file(lab: &Lab, name: &str) -> String {
     lab.files().join(name).display().to_string()
 }
 
-/// A command in another network namespace, which knows only its saved contexts.
+/// Builds a `roost` command for a remote client, which runs in another network namespace and has only its saved contexts.
 fn laptop(lab: &Lab, line: &str) -> TestCommand {
     with_contexts(lab, lab.command_on(OUTSIDE, &words(line)))
 }
@@ -39,19 +39,19 @@ fn with_contexts(lab: &Lab, command: TestCommand) -> TestCommand {
     command.env("ROOST_CONTEXT", "").env("XDG_CONFIG_HOME", &file(lab, "config"))
 }
 
-/// Makes a token, and a context of this name for it.
+/// Creates a token and saves a context called `name` for it. Returns the token.
 fn add_context(lab: &Lab, name: &str, flags: &str) -> String {
     let link = ok(lab, &format!("token create --link --description {name} {flags}"));
     laptop(lab, &format!("context add --name {name}")).stdin(format!("{link}\r\n")).run().assert_code(0);
     link.parse::<api::cluster::access::Link>().unwrap().token
 }
 
-/// Saves the CA certificate where curl and skopeo are told to look.
+/// Saves the cluster's CA certificate as `ca.crt`, which the tests pass to curl and skopeo.
 fn save_ca(lab: &Lab) {
     fs::write(file(lab, "ca.crt"), ok(lab, "context ca")).unwrap();
 }
 
-/// Status and body of a request by curl, which verifies the certificate.
+/// Sends a request with curl, verifying the server's certificate, and returns the status and body.
 #[track_caller]
 fn curl(lab: &Lab, token: &str, args: &[&str]) -> (u16, String) {
     let (ca, header) = (file(lab, "ca.crt"), format!("Authorization: Bearer {token}"));
@@ -61,7 +61,7 @@ fn curl(lab: &Lab, token: &str, args: &[&str]) -> (u16, String) {
     (status.parse().unwrap(), body.to_owned())
 }
 
-/// Tries every kind of stream on a container whose program is a shell.
+/// Checks `logs -f`, `exec`, `attach` and `cp` on a container whose program is a shell.
 fn check_streams(lab: &Lab, roost: impl Fn(&str) -> TestCommand, name: &str) {
     let window = || Window { columns: 91, rows: 23 };
     let logs = roost(&format!("logs -f {name}")).start();

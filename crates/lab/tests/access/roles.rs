@@ -1,4 +1,4 @@
-//! The table in the documentation against the manager's answers, for every operation that the API describes.
+//! Checks the role table in `docs/access.md` against the manager's responses, for every operation in the OpenAPI document.
 
 use crate::{API, REGISTRY, add_context, assert_fails, curl, file, laptop, ok, save_ca, words};
 use lab::{Lab, OUTSIDE};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const ROLES: [&str; 4] = ["admin", "read", "metrics", "deploy:web"];
 const CANARY: &str = "canary-5f3a";
 
-/// A request, its verb, and whether it names only what belongs to `deploy:web`.
+/// A request to test, with its access verb and whether it refers only to resources of `deploy:web`.
 struct Call {
     method: String,
     url: String,
@@ -16,7 +16,7 @@ struct Call {
     is_own: bool,
 }
 
-/// The cells of each verb, in the order of [`ROLES`].
+/// Parses the role table in the documentation. Returns each verb's cells in the order of [`ROLES`].
 fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
     let lines = include_str!("../../../../docs/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
     let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
@@ -24,7 +24,8 @@ fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
     cells.map(|cells| (cells[1], cells[2..6].to_vec())).collect()
 }
 
-/// Reads name what exists. Changes have no body or name nothing, so that the administrator's leave the cluster as it is.
+/// Returns requests for every operation in the OpenAPI document. Reads refer to existing resources. Writes have no body or refer
+/// to a missing resource, so that even the administrator's requests change nothing.
 fn api_calls(document: &Value) -> Vec<Call> {
     let mut calls = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != "/v1/join") {
@@ -33,7 +34,7 @@ fn api_calls(document: &Value) -> Vec<Call> {
             let is_harmless = method == "get" || path.starts_with("/v1/jobs/");
             for name in if has_name && is_harmless { &["web", "other"][..] } else { &["other"] } {
                 let real: Vec<_> = path.split('/').map(|part| if part.starts_with('{') { name } else { part }).collect();
-                // `after` is wrong for streams that would never end.
+                // An invalid `after` makes this stream fail at once. It would otherwise never end.
                 let query = if path == "/v1/discovery" { "after=x" } else { "dry_run=true" };
                 calls.push(Call {
                     method: method.to_uppercase(),
@@ -67,7 +68,7 @@ fn registry_calls() -> impl Iterator<Item = Call> {
     })
 }
 
-/// The status of each call, and all bodies. One curl makes them all.
+/// Sends all calls with one curl process. Returns the status of each call and the concatenated bodies.
 fn send_calls(lab: &Lab, token: &str, calls: &[Call]) -> (Vec<u16>, String) {
     let ca = file(lab, "ca.crt");
     let common = format!("silent\nnoproxy *\nmax-time 30\ncacert {ca}\nheader \"Authorization: Bearer {token}\"");
@@ -102,7 +103,7 @@ fn check_role_matrix(lab: &Lab, tokens: &[String]) {
     eprintln!("{} verbs, {} requests for each of {} roles", table.len(), calls.len(), ROLES.len());
 }
 
-/// Schemathesis got a 500 for each of these.
+/// Regression test: Schemathesis got a 500 response for each of these invalid requests.
 fn invalid_requests_do_not_return_500(lab: &Lab, token: &str) {
     let status = |path: &str, more: &[&str]| curl(lab, token, &[more, &[&format!("{API}/v1/{path}")]].concat()).0;
     let exec = r#"{"command": ["true"], "container": "absent"}"#;

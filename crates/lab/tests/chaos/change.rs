@@ -1,19 +1,18 @@
-//! One random change of what there is, as somebody would type it.
+//! Applies random changes to jobs and containers through the command line.
 
 use crate::model::{Container, Job, Model, Outcome, State};
 use lab::{Lab, Rng};
 
-/// Jobs that come and go, each with what is special about it: a port of every server, a check.
+/// The jobs that the test creates and deletes, each with its extra flags, such as a published port or a health check.
 const JOBS: [(&str, &str); 4] =
     [("a", ""), ("b", "-p 9001:80 "), ("c", "--health-cmd /bin/true --health-interval 1s "), ("d", "-s spread ")];
-/// Containers that come and go.
+/// The names of the standalone containers that the test creates and deletes.
 const STANDALONE: [&str; 4] = ["u", "v", "w", "x"];
-/// Most instances of a job.
 const MAX_INSTANCES: u64 = 4;
-/// A program that is deaf to nothing and never ends by itself.
+/// A program that handles no signal specially and runs until it is stopped.
 const PROGRAM: &str = "-- /bin/sleep 100000";
 
-/// Types one.
+/// Applies one random change to a job or a standalone container.
 pub fn apply_random(lab: &Lab, model: &mut Model, rng: &mut Rng) {
     let now = model.observe(lab);
     if rng.next_below(2) == 0 { change_job(lab, (model, now), rng) } else { change_container(lab, (model, now), rng) }

@@ -1,4 +1,4 @@
-//! One random fault at a time, and its end.
+//! Injects random faults and recovers from them.
 
 use crate::{TIMEOUT, log};
 use api::cluster::server::Liveness;
@@ -6,27 +6,29 @@ use lab::{FullDisk, Lab, Process, Rng, eventually};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// Whom faults may hit.
+/// Selects the processes that faults may kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultScope {
-    /// Everybody.
+    /// Faults may kill any process.
     All,
-    /// The manager, and the agents but that of `s2`, are held and cut off, and not killed: they live to the end.
+    /// The manager and all agents except the one on `s2` are paused and disconnected but never killed, so they run until the end
+    /// of the test.
     Sparing,
 }
 
-/// The server that nothing is spared on.
+/// The server whose processes may always be killed.
 const VICTIM: &str = "s2";
-/// Longest fault, and longest pause after one, in milliseconds.
+/// The maximum duration of a fault and of the pause after it, in milliseconds.
 const MAX_FAULT_MILLIS: u64 = 2500;
 const MAX_PAUSE_MILLIS: u64 = 700;
 
 fn sleep_randomly(rng: &mut Rng, most: u64) {
-    // A random time is what is wanted here.
+    // The sleep is deliberate: it randomises the timing and waits for no condition.
     std::thread::sleep(Duration::from_millis(rng.next_below(most)));
 }
 
-/// Does something bad, and ends it after a while where it does not end by itself. Meanwhile something may be killed elsewhere.
+/// Injects one random fault and, unless it ends by itself, ends it after a while. During the fault, a process on another server
+/// may be killed.
 pub fn inject_random(lab: &Lab, scope: FaultScope, rng: &mut Rng) {
     let mut servers = lab.servers();
     let server = servers.swap_remove(usize::try_from(rng.next_below(servers.len() as u64)).unwrap());
@@ -57,10 +59,10 @@ pub fn inject_random(lab: &Lab, scope: FaultScope, rng: &mut Rng) {
     sleep_randomly(rng, MAX_PAUSE_MILLIS);
 }
 
-/// What happens while a fault lasts.
+/// A callback that runs while a fault is active.
 type DuringFault<'a> = &'a mut dyn FnMut(&mut Rng);
 
-/// A process of Roost's on a server: one of its parts, or what keeps a pod.
+/// Picks a random Roost process on a server whose first argument is one of `words`. Returns a description and the process.
 fn pick_process(lab: &Lab, server: &str, (words, rng): (&[&str], &mut Rng)) -> Option<(String, Process)> {
     let word = *rng.choose(words);
     let all: Vec<_> = lab.processes(server).into_iter().filter(|process| process.is_roost(word)).collect();
@@ -79,7 +81,7 @@ fn kill(lab: &Lab, (server, spared): (&str, bool), rng: &mut Rng) {
     }
 }
 
-/// Starts the daemon again, as a machine's own supervisor would.
+/// Restarts the daemon if it is not running, as the host's service manager would.
 fn restart_daemon(lab: &Lab, server: &str) {
     if lab.roost_process(server, "daemon").is_none() {
         lab.command_on(server, &["up", "-d"]).run();
@@ -95,7 +97,7 @@ fn pause_process(lab: &Lab, server: &str, (rng, meanwhile): (&mut Rng, DuringFau
     log(&format!("end: {name} goes on"));
 }
 
-/// Nothing more can be written on a server. Half the time something dies there and has to begin again without room.
+/// Fills a server's disk. Half of the time it also kills a process there, which must then restart without free space.
 fn fill_disk(lab: &Lab, (server, spared): (&str, bool), (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
     log(&format!("fault: the disk of {server} is full"));
     let full = FullDisk::fill(&lab.server_dir(server).join("lib"));
@@ -115,7 +117,7 @@ fn disrupt_network(lab: &Lab, words: &[&str], (rng, meanwhile): (&mut Rng, Durin
     log(&format!("end: heal {}", words[1]));
 }
 
-/// No fault is left: every part runs, and every server is there.
+/// Restarts missing daemons and waits until every server is alive.
 pub fn recover(lab: &Lab) {
     lab.servers().iter().for_each(|server| restart_daemon(lab, server));
     let there = || {

@@ -1,8 +1,9 @@
-//! Random faults while jobs and containers are made, scaled, upgraded, renamed, stopped and removed. Then the laws: what was
-//! acknowledged is there, no slot runs twice, nothing is left over, and Roost's own processes have not grown.
+//! Injects random faults while jobs and containers are created, scaled, upgraded, renamed, stopped and removed. It then checks
+//! these properties: every acknowledged change took effect, no slot runs twice, nothing is leaked, and Roost's own processes have
+//! not grown.
 //!
-//! `ROOST_CHAOS_SECONDS` is how long it takes, `ROOST_CHAOS_SEED` what happens: the same seed makes the same changes and faults, though
-//! not at the same moments.
+//! `ROOST_CHAOS_SECONDS` sets the duration and `ROOST_CHAOS_SEED` the seed. The same seed gives the same changes and faults, but
+//! not the same timing.
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
@@ -20,24 +21,23 @@ use std::{
     time::Duration,
 };
 
-/// Servers of the cluster.
+/// The number of servers in the cluster.
 const SERVERS: u16 = 3;
-/// How long there are faults, when nobody says another time.
+/// The default duration of fault injection.
 const DEFAULT_SECONDS: u64 = 18;
-/// What happens, when nobody says.
 const DEFAULT_SEED: u64 = 10;
-/// Megabytes and files of each server's disk: enough for all that happens, and full in a moment when it shall be.
+/// The size of each server's disk, in megabytes and inodes. It is large enough for the test and small enough to fill quickly.
 const DISK: (u32, u32) = (256, 12_000);
-/// Longest time of faults between two looks at the laws.
+/// The maximum duration of one round of faults. The properties are checked after each round.
 const MAX_ROUND_SECONDS: u64 = 45;
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Something happened: with its time, for whoever reads why a seed fails.
+/// Prints a timestamped line, to help diagnose a failing seed.
 pub fn log(line: &str) {
     eprintln!("{} {line}", api::Timestamp(base::env::now_millis()));
 }
@@ -49,7 +49,7 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     log(&format!("ROOST_CHAOS_SEED={seed} ROOST_CHAOS_SECONDS={seconds}"));
     let lab = Lab::with_tiny(SERVERS);
     lab.use_small_disks(DISK.0, DISK.1);
-    // Every server has had a container, so that what stays of the first one is not taken for a trace.
+    // Run a container on every server first, so that state created for the first container is not reported as a leak.
     lab.ok(&["addjob", "tiny", "3", "--name", "first", "-r", "1", "--stop-timeout", "200ms", "--", "/bin/sleep", "600"]);
     lab.ok(&["deljob", "first"]);
     properties::wait_until_empty(&lab);
@@ -58,7 +58,8 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     let length = Duration::from_secs(seconds) / u32::try_from(rounds).unwrap();
     let (mut rng, mut model, mut sizes) = (Rng(seed), Model::default(), Vec::new());
     for round in 0..rounds {
-        // First nothing is spared; then some processes live on to the end, and may not grow.
+        // The first third of the rounds may kill any process. Later rounds spare some processes, so that their growth can be
+        // measured.
         let mood = if round * 3 < rounds { FaultScope::All } else { FaultScope::Sparing };
         log(&format!("round {round}, {mood:?}"));
         run_round(&lab, (&mut rng, &mut model), (mood, length));
@@ -75,7 +76,7 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
     properties::assert_no_growth(&sizes);
 }
 
-/// Changes and faults side by side, for so long.
+/// Runs random changes and random faults concurrently for the duration `length`.
 fn run_round(lab: &Lab, (rng, model): (&mut Rng, &mut Model), (mood, length): (FaultScope, Duration)) {
     let (began, done) = (base::env::instant(), AtomicBool::new(false));
     let mut faults = Rng(rng.next_below(u64::MAX));
@@ -89,7 +90,7 @@ fn run_round(lab: &Lab, (rng, model): (&mut Rng, &mut Model), (mood, length): (F
             fault::inject_random(lab, mood, &mut faults);
         }
         done.store(true, Ordering::Relaxed);
-        // The changes may be waiting for a manager that has just been held or cut off.
+        // The thread with the changes may be waiting for a manager that was just paused or disconnected.
         fault::recover(lab);
         changes.join().unwrap();
     });

@@ -1,40 +1,41 @@
-//! What must be there, from the answers: after a yes one thing, after silence the old or the new.
+//! A model of the expected cluster state. After an acknowledged change only the new state is valid. After an interrupted change
+//! both the old and the new state are.
 
 use crate::{TIMEOUT, log};
 use api::view::{ContainerView, InstanceState, JobView};
 use lab::{Lab, eventually_some};
 use std::collections::BTreeMap;
 
-/// A job as it was asked for.
+/// The expected spec of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
     pub count: u64,
-    /// What its newest template says.
+    /// The value of the `MARK` variable in the job's newest template.
     pub mark: String,
 }
 
-/// A container as it was asked for.
+/// The expected spec of a standalone container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
-    /// Given when it was made; a new name does not change it.
+    /// A unique label that is set at creation. It identifies the container across renames.
     pub mark: String,
-    /// Processes it may have.
+    /// The container's process limit.
     pub pids: u32,
 }
 
-/// Everything that was asked for, by name.
+/// The expected jobs and standalone containers, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub jobs: BTreeMap<String, Job>,
     pub containers: BTreeMap<String, Container>,
 }
 
-/// What may be true.
+/// The states that the cluster may be in, given the responses so far.
 pub struct Model {
     candidates: Vec<State>,
-    /// Whether a container shall run, by mark; absent when an answer was cut off.
+    /// Whether each container should be running, by mark. There is no entry after an interrupted start or stop.
     pub should_run: BTreeMap<String, bool>,
-    /// Marks that were given.
+    /// The number of marks issued so far.
     pub marks: u64,
     pub acknowledged: u64,
     pub interrupted: u64,
@@ -54,7 +55,7 @@ impl Default for Model {
     }
 }
 
-/// What is there, in the manager's words; nothing while it does not say.
+/// Reads the actual state from the manager. Returns `None` if the manager does not respond.
 fn read_state(lab: &Lab) -> Option<State> {
     let ask = |words: &[&str]| Some(lab.roost(words)).filter(|out| out.code == 0).map(|out| out.stdout);
     let jobs: Vec<JobView> = serde_json::from_str(&ask(&["listjobs", "-o", "json"])?).unwrap();
@@ -65,19 +66,20 @@ fn read_state(lab: &Lab) -> Option<State> {
     };
     let lone =
         |one: ContainerView| (one.name, Container { mark: one.labels["mark"].clone(), pids: one.limits.pids.unwrap_or(0) });
-    // One that is being removed is nobody's any more.
+    // A container that is being removed counts as deleted.
     let kept = all.into_iter().filter(|one| one.job.is_none() && one.state != InstanceState::Removing);
     Some(State { jobs: jobs.into_iter().filter(|job| !job.deleting).map(job).collect(), containers: kept.map(lone).collect() })
 }
 
 impl Model {
-    /// Nothing is there any more, and that is right.
+    /// Resets the model to an empty cluster.
     pub fn reset(&mut self) {
         self.candidates = vec![State::default()];
         self.should_run.clear();
     }
 
-    /// Looks what is true, which must be one of what may be. Waits for a manager that says.
+    /// Reads the actual state, waiting for the manager if necessary, and asserts that it is one of the candidates. It then
+    /// becomes the only candidate.
     #[track_caller]
     pub fn observe(&mut self, lab: &Lab) -> State {
         let is = eventually_some(TIMEOUT, "a manager that says what is there", || read_state(lab));
@@ -86,16 +88,17 @@ impl Model {
         is
     }
 
-    /// Types a change that leads to `next`, and takes its answer in; whether it was a yes.
+    /// Runs a command that should result in the state `next`, updates the candidates, and returns the outcome.
     #[track_caller]
     pub fn change(&mut self, lab: &Lab, line: &str, next: State) -> Outcome {
         let out = lab.roost(&line.split(' ').collect::<Vec<_>>());
         let answer = match out.code {
             0 => Outcome::Acknowledged,
-            // No room while servers are lost; a predecessor that is still going; nobody there to hear it.
+            // The change was rejected: there is no capacity while servers are lost, a predecessor is still being removed, or the
+            // manager is not listening.
             4 | 6 => Outcome::Rejected,
             8 if out.stderr.contains("nobody listens") => Outcome::Rejected,
-            // Cut off in the middle: it is true or not.
+            // The request was interrupted, so the change may or may not have been applied.
             1 | 8 => Outcome::Interrupted,
             code => panic!("{code} is no answer to this\n{out}"),
         };
@@ -115,7 +118,7 @@ impl Model {
     }
 }
 
-/// What came back.
+/// The outcome of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Acknowledged,

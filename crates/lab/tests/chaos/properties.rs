@@ -1,4 +1,4 @@
-//! What holds once the faults have ended.
+//! The properties that must hold after the faults have ended.
 
 use crate::{
     TIMEOUT, log,
@@ -12,16 +12,17 @@ use api::{
 use lab::{Client, Lab, eventually};
 use std::{collections::BTreeSet, fs, time::Duration};
 
-/// Everything is as acknowledged within this time of the last fault: an upgrade watches its new instances for ten seconds of it.
+/// The time after the last fault within which all acknowledged changes must take effect. An upgrade spends ten seconds of it
+/// monitoring its new instances.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Programs of containers that run on all servers, by what the kernel says.
+/// Counts the container programs that run on all servers, according to `/proc`.
 fn count_programs(lab: &Lab) -> usize {
     let all = lab.servers().into_iter().flat_map(|server| lab.processes(&server));
     all.filter(|process| process.argv.first().is_some_and(|program| program == "/bin/sleep")).count()
 }
 
-/// No container is there, in anybody's words.
+/// Waits until neither the API nor the process list shows a container.
 pub fn wait_until_empty(lab: &Lab) {
     eventually(TIMEOUT, "no container is left", || lab.containers().is_empty() && count_programs(lab) == 0);
 }
@@ -30,10 +31,11 @@ fn is_running(one: &ContainerView) -> bool {
     one.phase == Some(Phase::Running) && one.health == Some(Health::Healthy) && one.wanted == Some(Wanted::Run)
 }
 
-/// Everything that was acknowledged becomes true: each slot once, each container on or off, and as many programs as that.
+/// Asserts that the cluster converges on the acknowledged state: each slot runs once, each container is running or stopped as
+/// requested, and the number of processes matches.
 pub fn assert_converges(lab: &Lab, model: &mut Model) {
     let state = model.observe(lab);
-    // Where an answer was cut off nobody knows whether it shall run: now it shall.
+    // After an interrupted start or stop the container's desired state is unknown, so start it.
     for (name, lone) in &state.containers {
         if !model.should_run.contains_key(&lone.mark) {
             lab.ok(&["start", name, "--detach"]);
@@ -79,7 +81,7 @@ fn check_state(lab: &Lab, state: &State, wanted: &BTreeSet<String>) -> Result<()
     check_dns(lab, state, &all)
 }
 
-/// Every server's DNS leads to each slot once, where it is.
+/// Checks that every server's DNS resolves each job to exactly the addresses of its instances.
 fn check_dns(lab: &Lab, state: &State, all: &[ContainerView]) -> Result<(), String> {
     for server in lab.servers() {
         let (netns, resolver) = (lab.netns(&server), lab.resolver(&server));
@@ -96,7 +98,7 @@ fn check_dns(lab: &Lab, state: &State, all: &[ContainerView]) -> Result<(), Stri
     Ok(())
 }
 
-/// Removes everything there is.
+/// Removes all jobs and containers.
 pub fn remove_all(lab: &Lab, model: &mut Model) {
     let state = model.observe(lab);
     let jobs: Vec<&str> = state.jobs.keys().map(String::as_str).collect();
@@ -111,7 +113,7 @@ pub fn remove_all(lab: &Lab, model: &mut Model) {
     wait_until_empty(lab);
 }
 
-/// What a process of Roost's own holds while nothing runs.
+/// The memory and file descriptors that a Roost process uses while no container runs.
 #[derive(Clone, Debug)]
 pub struct Footprint {
     name: String,
@@ -121,7 +123,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// The manager and every agent, and the daemons that start them and live longer.
+    /// Measures the manager, the agents and the daemons that supervise them.
     pub fn measure_all(lab: &Lab) -> Vec<Self> {
         let own = lab.servers().into_iter().flat_map(|server| {
             ["daemon", "manager", "agent"].map(|word| (lab.roost_process(&server, word), format!("{word} of {server}")))
@@ -139,22 +141,22 @@ impl Footprint {
     }
 }
 
-/// Growth that says nothing when there are only a few looks: connections that are kept for the next request, and pages that the
-/// allocator has not given back.
+/// The growth that is tolerated when there are few samples. It covers pooled connections and pages that the allocator has not
+/// released.
 const DESCRIPTOR_SLACK: u64 = 8;
 const KIBIBYTE_SLACK: u64 = 1024;
-/// With so many looks one of them does not decide, and the fifth is all there is.
+/// From this number of samples on, one outlier cannot affect the median, so the 20 % limit applies without slack.
 const SAMPLES_WITHOUT_SLACK: usize = 9;
 
-/// The middle one of what a process held at some looks.
+/// Returns the median of one measurement of a process over the samples.
 fn median(samples: &[Vec<Footprint>], pid: i32, measure: fn(&Footprint) -> u64) -> u64 {
     let mut all: Vec<u64> = samples.iter().flatten().filter(|size| size.pid == pid).map(measure).collect();
     all.sort_unstable();
     all[all.len() / 2]
 }
 
-/// Processes that have been at work for a while hold no more than a fifth more in the end: in the last third of all looks than in the
-/// first.
+/// Asserts that long-running processes use at most 20 % more memory and descriptors in the last third of the samples than in the
+/// first third.
 pub fn assert_no_growth(samples: &[Vec<Footprint>]) {
     let third = samples.len().div_ceil(3);
     let (first, last) = (&samples[..third], &samples[samples.len() - third..]);

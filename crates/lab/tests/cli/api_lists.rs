@@ -1,10 +1,10 @@
-//! Lists for many: pages, filters, counts and changes, as a program asks for them.
+//! Tests the API's list endpoints: pagination, filters, total counts and watching for changes.
 
 use lab::{Lab, OUTSIDE, eventually};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn curl(lab: &Lab, more: &[&str], query: &str) -> lab::TestCommand {
@@ -13,7 +13,7 @@ fn curl(lab: &Lab, more: &[&str], query: &str) -> lab::TestCommand {
     lab.exec_on(OUTSIDE, &[&words[..], more].concat())
 }
 
-/// A page: its names, and how many there are in all.
+/// Fetches one page of containers. Returns their names and the total count.
 fn page(lab: &Lab, query: &str) -> (Vec<String>, usize) {
     let out = curl(lab, &["-D", "-"], query).run().assert_code(0).stdout;
     let (head, body) = out.split_once("\r\n\r\n").unwrap();
@@ -41,7 +41,7 @@ fn a_program_reads_pages_and_changes() {
     let refused = curl(&lab, &[], "state=nothing").run().assert_code(0).stdout;
     assert!(refused.contains("usage") && refused.contains("nothing") && refused.contains("frozen"), "{refused}");
     assert_eq!(page(&lab, "sort=-name&limit=1").0, ["web/12"]);
-    // The first line has everything, the others only what has changed since.
+    // The first line lists all containers. Later lines list only the changes.
     let watching = curl(&lab, &[], "watch=true&changes=true").start();
     let lines = || -> Vec<Value> { watching.stdout().lines().filter_map(|line| serde_json::from_str(line).ok()).collect() };
     eventually(TIMEOUT, "everything", || lines().first().is_some_and(|line| line["changed"].as_object().unwrap().len() == 13));

@@ -1,4 +1,5 @@
-//! The command line as a contract: formats, dry runs, both grammars, help, and what describes itself.
+//! Tests the command line's stable contract: output formats, dry runs, flat and canonical command forms, help, and the OpenAPI
+//! document.
 
 use api::cluster::server::Liveness;
 use lab::{Lab, Output, TestCommand, binary, command_line::words, eventually};
@@ -6,10 +7,10 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{collections::BTreeSet, process::Command, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Two servers, the image `tiny`, a container `one` on s1 with a published port, and a job `front` of two instances.
+/// Starts two servers with the image `tiny`, a container `one` on s1 with a published port, and a job `front` with two instances.
 fn populated_lab() -> Lab {
     let lab = Lab::with_tiny(2);
     let httpd = ["--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"];
@@ -19,7 +20,7 @@ fn populated_lab() -> Lab {
     lab
 }
 
-/// Roost with no cluster.
+/// Runs `roost` without a cluster.
 fn run_offline(args: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.args(args);
@@ -37,7 +38,7 @@ fn write_errors_do_not_panic_and_a_closed_pipe_is_ignored() {
     for line in ["completion bash", "doctor", "sandbox list", "run --help"] {
         let out = run(&format!("\"$0\" {line} >/dev/full"));
         assert!(out.code != 101 && !out.stderr.contains("panicked"), "{out}");
-        // The reader has gone before the first word.
+        // The pipe's reader exits before the command prints anything.
         let out = run(&format!("(sleep 0.2; exec \"$0\" {line}) | true"));
         assert_eq!((out.code, out.stderr.as_str()), (0, ""), "{out}");
     }
@@ -66,7 +67,7 @@ fn every_list_is_json_with_the_fields_of_the_contract() {
         let first = rows.as_array().and_then(|rows| rows.first()).and_then(Value::as_object);
         let found: BTreeSet<&str> = first.unwrap_or_else(|| panic!("{line}: {rows}")).keys().map(String::as_str).collect();
         let expected: BTreeSet<&str> = fields.split(' ').collect();
-        // Fields may be added, never taken away.
+        // Fields may be added but never removed.
         assert!(expected.is_subset(&found), "{line}: without {:?}", expected.difference(&found));
         assert!(found.is_subset(&expected), "{line}: not in this contract yet: {:?}", found.difference(&expected));
     }
@@ -155,7 +156,7 @@ fn dry_runs_report_changes_without_applying_them() {
     ];
     for line in changes.into_iter().map(str::to_owned).chain(more) {
         let out = lab.roost(&[&words(&line)[..], &["--dry-run"]].concat());
-        // What is used by containers is said to be in the way, as without the flag.
+        // A subnet that containers use is reported as a conflict, just as without `--dry-run`.
         let expected = if line.starts_with("setsubnet") { 4 } else { 2 };
         assert!(out.code == expected && out.stdout.is_empty() == (expected == 4), "{out}");
         assert_eq!(state(), before, "it changed something\n{out}");
@@ -181,7 +182,7 @@ fn dry_runs_report_changes_without_applying_them() {
     }
 }
 
-/// The commands below one, as its help lists them.
+/// Returns the direct subcommands that the help of `command` lists.
 fn subcommands(command: &[String]) -> Vec<Vec<String>> {
     let mut words: Vec<&str> = command.iter().map(String::as_str).collect();
     words.push("--help");
@@ -195,7 +196,7 @@ fn subcommands(command: &[String]) -> Vec<Vec<String>> {
     named.map(|name| [command, &[name.to_owned()]].concat()).collect()
 }
 
-/// Every command that can be typed.
+/// Returns every leaf command.
 fn commands() -> Vec<Vec<String>> {
     let (mut all, mut open) = (Vec::new(), subcommands(&[]));
     while let Some(command) = open.pop() {
@@ -218,7 +219,7 @@ fn every_command_has_a_manual_with_an_example_and_a_completion() {
         let help = run_offline(&words).assert_code(0).stdout;
         assert!(help.contains("Example: roost ") && help.contains("Usage: roost "), "{command:?}\n{help}");
         let (last, above) = command.split_last().unwrap();
-        // bash, zsh and fish ask the binary.
+        // The completions for bash, zsh and fish call the binary.
         let ask = || run_offline(&[&["__complete", "roost"], &words[..above.len()], &[""]].concat()).assert_code(0).stdout;
         let lines = offered.entry(above).or_insert_with(ask);
         assert!(lines.lines().any(|line| line.split('\t').next() == Some(last)), "{command:?} is not offered");
@@ -258,7 +259,7 @@ fn flat_canonical_and_flockport_forms_are_equivalent() {
     ];
     let flockport = lab.files().join("flockport");
     std::os::unix::fs::symlink(binary(), &flockport).unwrap();
-    // What runs uses memory and time, and the age of an image grows: numbers that differ from one look to the next.
+    // Drop the lines with resource usage and image age, because they change between two runs.
     let without_volatile = |text: String| -> String {
         text.lines().filter(|line| !["usage", "memory", "cpu", "load"].iter().any(|word| line.contains(word))).collect()
     };
@@ -286,7 +287,7 @@ fn colour_needs_a_terminal_and_respects_no_color() {
     assert!(!run_offline(&["lst"]).stderr.contains('\u{1b}'));
 }
 
-/// Ctrl-C ends the waiting, not what was asked for.
+/// Checks that Ctrl-C stops the command from waiting but does not cancel the change.
 fn ctrl_c_stops_only_the_wait(lab: &Lab) {
     let line = "run -d --health-tcp 81 --health-retries 9999 --stop-timeout 0 slow tiny -- /bin/sleep 600";
     let waiting = lab.command(&words(line)).start();
@@ -329,7 +330,7 @@ fn why_has_an_answer_for_everything() {
     assert!(numbers.len() == json.len() && numbers.is_sorted(), "{numbers:?}");
 }
 
-/// A sample of the Prometheus text format (OpenMetrics 1.0, "Overall Structure"): `name{label="value"} number`.
+/// Parses a sample line of the Prometheus text format (OpenMetrics 1.0, "Overall Structure"): `name{label="value"} number`.
 fn parse_sample(line: &str) -> Option<(&str, f64)> {
     let (series, value) = line.rsplit_once(' ')?;
     let name = series.split('{').next()?;
@@ -364,13 +365,13 @@ fn the_api_describes_itself() {
     let ask = |method: &str, path: &str| {
         let mut command = Command::new("curl");
         if path == api::cluster::install::BINARY {
-            // The binary contains every sentence of the API.
+            // Discard the body: the binary contains every API error message, so it would match the checks below.
             command.args(["-o", "/dev/null"]);
         }
         let data = ["--max-time", "5", "-X", method, "-H", "content-type: application/json"];
         command.args(["-sS", "--unix-socket", &socket, "-w", "\n%{http_code}"]).args(data).arg(format!("http://roost{path}"));
         let out = TestCommand::new(command).run();
-        // Some answers go on for as long as somebody listens.
+        // Streaming responses never end, so curl's timeout (exit code 28) is accepted.
         assert!(matches!(out.code, 0 | 28), "{out}");
         let (body, status) = out.stdout.rsplit_once('\n').unwrap();
         (status.parse::<u16>().unwrap(), body.to_owned())

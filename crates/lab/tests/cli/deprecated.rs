@@ -1,4 +1,4 @@
-//! The routes and flags of release f301db0, used as that release took them.
+//! Tests that the deprecated routes and flags of release f301db0 still work as they did in that release.
 
 use lab::{Lab, OUTSIDE, Output, RootFs, command_line::ok};
 use serde_json::{Value, json};

@@ -1,9 +1,9 @@
-//! Files as editors and shells on other systems save them.
+//! Tests input files with the encodings and line endings that other systems' editors and shells produce.
 
 use lab::{Lab, OUTSIDE, command_line::ok};
 use std::fs;
 
-/// The text with a byte order mark and CRLF, with CR alone, and in UTF-16 of both byte orders.
+/// Returns `text` in four encodings: UTF-8 with a byte order mark and CRLF, UTF-8 with CR only, UTF-16LE and UTF-16BE.
 fn encodings(text: &str) -> [Vec<u8>; 4] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();

@@ -1,11 +1,12 @@
-//! What a new user types first: `show` and `stats` with any name, a server before a container's name, and commands of other tools.
+//! Tests the commands that a new user tries first: `show` and `stats` with any name, a server prefix on a container's name, and
+//! other tools' commands.
 
 use lab::{
     Lab,
     command_line::{fails, ok},
 };
 
-/// The value that `show` prints beside a label.
+/// Returns the value that `show` prints next to `label`.
 #[track_caller]
 fn field(text: &str, label: &str) -> String {
     let value = text.lines().find_map(|line| line.trim_start().strip_prefix(label)?.strip_prefix("  "));

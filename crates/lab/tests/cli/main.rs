@@ -1,4 +1,4 @@
-//! The command line and the lists of the API.
+//! Tests of the command line and of the API's list endpoints.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 

@@ -71,7 +71,7 @@ const MISSING: &str = "
     why nope; why j/9; metrics nope; hosts delete nope.example --file FILE
 ";
 
-/// Docker succeeds with these, and scripts rely on that.
+/// Commands that succeed although the name does not exist. Docker does the same, and scripts rely on it.
 const SUCCEED_AS_IN_DOCKER: [&str; 5] =
     ["rm -f nope", "volume delete -f nope", "image list -q nope", "ps -q -f name=nope", "ps -q -f network=nope"];
 

@@ -1,23 +1,23 @@
-//! Certificates of servers are renewed long before they end.
+//! Tests that server certificates are renewed well before they expire.
 
 use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
 use std::{path::PathBuf, time::Duration};
 
-/// The manager looks for another certificate every half minute.
+/// The timeout for a renewal. The manager checks for a new certificate every 30 seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn identity(lab: &Lab, server: &str) -> PathBuf {
     lab.server_dir(server).join("lib/identity/identity.pem")
 }
 
-/// The parts of a file in PEM form.
+/// Splits a PEM file into its blocks.
 fn pem_blocks(text: &str) -> Vec<String> {
     let ends = text.split_inclusive("-----\n").collect::<Vec<_>>();
     ends.chunks(2).map(<[&str]>::concat).collect()
 }
 
-/// Gives a server a certificate of its key that ends in so many days.
+/// Replaces a server's certificate with one for the same key that expires in `days` days.
 pub fn reissue(lab: &Lab, server: &str, days: &str) {
     let file = |name: &str| lab.files().join(format!("{server}.{name}")).display().to_string();
     let own = std::fs::read_to_string(identity(lab, server)).unwrap();

@@ -1,6 +1,7 @@
-//! The manager is killed at random moments while jobs are created, scaled and deleted: what it said yes to is there.
+//! Kills the manager at random moments while jobs are created, scaled and deleted, and checks that every acknowledged change
+//! survives.
 //!
-//! `ROOST_CRASH_ROUNDS` is how often it is killed, `ROOST_CRASH_SEED` which moments and jobs.
+//! `ROOST_CRASH_ROUNDS` sets the number of kills and `ROOST_CRASH_SEED` the random seed.
 
 use api::view::ContainerView;
 use lab::{Lab, Rng, eventually, eventually_some};
@@ -11,27 +12,27 @@ use std::{
     time::Duration,
 };
 
-/// Kills, when nobody says another number.
+/// The default number of kills.
 const ROUNDS: u64 = 25;
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Jobs that come and go.
+/// The names of the jobs that the test creates and deletes.
 const JOBS: [&str; 4] = ["a", "b", "c", "d"];
-/// Most instances of one.
 const MAX_INSTANCES: u64 = 4;
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// How many instances each job has, from the answers: after a yes one number, after silence the old or the new.
+/// The possible instance counts of each job. An acknowledged change leaves one count; an interrupted change leaves the old and
+/// the new one.
 struct Model {
     jobs: BTreeMap<&'static str, BTreeSet<u64>>,
     acknowledged: u64,
     interrupted: u64,
 }
 
-/// How many instances a job has now, none when there is no such job; nothing while the manager does not say.
+/// Returns a job's instance count, 0 if the job does not exist, or `None` if the manager does not respond.
 fn actual_count(lab: &Lab, name: &str) -> Option<u64> {
     let out = lab.roost(&["showjob", name, "-o", "json"]);
     match out.code {
@@ -46,7 +47,8 @@ impl Model {
         Self { jobs: JOBS.iter().map(|name| (*name, BTreeSet::from([0]))).collect(), acknowledged: 0, interrupted: 0 }
     }
 
-    /// Looks what is true of a job, which must be one of what may be. Waits for a manager that says.
+    /// Reads a job's actual count, waiting for the manager if necessary, and asserts that it is a possible one. It then becomes
+    /// the only possible count.
     fn observe(&mut self, lab: &Lab, name: &str) -> u64 {
         let is = eventually_some(TIMEOUT, "a manager that says what is true", || actual_count(lab, name));
         let may = self.jobs.get_mut(name).unwrap();
@@ -55,7 +57,7 @@ impl Model {
         is
     }
 
-    /// One change of one job, typed, and what its answer means.
+    /// Applies one random change to a job and updates the possible counts from the command's result.
     fn change(&mut self, lab: &Lab, rng: &mut Rng) {
         let name = JOBS[usize::try_from(rng.next_below(JOBS.len() as u64)).unwrap()];
         let count = 1 + rng.next_below(MAX_INSTANCES);
@@ -71,10 +73,10 @@ impl Model {
                 *may = BTreeSet::from([new]);
                 self.acknowledged += 1;
             }
-            // Its predecessor is still going, which changes nothing; nor does what nobody heard.
+            // Nothing changes if the job's predecessor is still being removed, or if the manager was not listening.
             4 if out.stderr.contains("still being removed") => {}
             8 if out.stderr.contains("nobody listens") => {}
-            // Cut off in the middle: it is true or not.
+            // The request was interrupted, so the change may or may not have been applied.
             1 | 8 => {
                 may.insert(new);
                 self.interrupted += 1;
@@ -89,7 +91,7 @@ fn first_duplicate<T: Ord + Clone>(mut all: impl Iterator<Item = T>) -> Option<T
     all.find(|one| !seen.insert(one.clone()))
 }
 
-/// No instance twice, in what the manager says.
+/// Asserts that the manager's list has no duplicate id, address or running slot.
 fn assert_unique(all: &[ContainerView]) {
     assert_eq!(first_duplicate(all.iter().filter_map(|one| one.id)), None, "an id twice: {all:?}");
     assert_eq!(first_duplicate(all.iter().filter_map(|one| one.address)), None, "an address twice: {all:?}");
@@ -97,7 +99,7 @@ fn assert_unique(all: &[ContainerView]) {
     assert_eq!(first_duplicate(runs.map(|one| one.name.as_str())), None, "a slot twice: {all:?}");
 }
 
-/// No instance twice, in what the kernel says: as many programs as the manager knows of.
+/// Counts the container programs on all servers according to `/proc`, for comparison with the manager's list.
 fn count_programs(lab: &Lab) -> usize {
     let all = lab.servers().into_iter().flat_map(|server| lab.processes(&server));
     all.filter(|process| process.argv.first().is_some_and(|program| program == "/bin/sleep")).count()
@@ -109,7 +111,7 @@ fn acknowledged_changes_survive_manager_crashes() {
         (env_number("ROOST_CRASH_ROUNDS").unwrap_or(ROUNDS), env_number("ROOST_CRASH_SEED").unwrap_or_else(base::env::seed));
     eprintln!("ROOST_CRASH_SEED={seed} ROOST_CRASH_ROUNDS={rounds}");
     let lab = Lab::with_tiny(3);
-    // Every server has had a container, so that what stays of the first one is not taken for a trace.
+    // Run a container on every server first, so that state created for the first container is not reported as a leak.
     lab.ok(&["addjob", "tiny", "3", "--name", "first", "-r", "1", "--stop-timeout", "200ms", "--", "/bin/sleep", "600"]);
     lab.ok(&["deljob", "first"]);
     eventually(TIMEOUT, "the first job is gone", || lab.containers().is_empty() && count_programs(&lab) == 0);
@@ -137,7 +139,7 @@ fn acknowledged_changes_survive_manager_crashes() {
     }
 }
 
-/// Kills the manager so many times, each time at another moment of its life.
+/// Kills the manager `rounds` times, each time after a random delay.
 fn crash(lab: &Lab, rounds: u64, mut rng: Rng) {
     for _ in 0..rounds {
         let mut manager = None;
@@ -145,7 +147,7 @@ fn crash(lab: &Lab, rounds: u64, mut rng: Rng) {
             manager = lab.roost_process("s1", "manager");
             manager.is_some()
         });
-        // A random moment is what is wanted here: from its first instructions to well in its work.
+        // The random delay is deliberate: kills should hit both start-up and normal operation.
         std::thread::sleep(Duration::from_millis(rng.next_below(1000)));
         if let Some(manager) = manager.filter(lab::Process::is_alive) {
             manager.signal(Signal::SIGKILL);

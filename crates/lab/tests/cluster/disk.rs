@@ -1,6 +1,6 @@
-//! Full disks: whoever fills one is stopped, nothing of Roost stops, and when there is room again everything is as before.
+//! Tests full disks: the container that fills a disk is stopped, Roost keeps running, and everything recovers once space is free.
 //!
-//! `ROOST_LONG=1` fills each server's disk twenty times in turn, and holds Roost to the time that is promised.
+//! With `ROOST_LONG=1` each server's disk is filled twenty times in turn, and the promised recovery time is enforced.
 
 use api::{
     report::Phase,
@@ -14,17 +14,17 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Everything is as before within this time of there being room.
+/// The promised time to recover after space becomes free.
 const PROMISED_RECOVERY: Duration = Duration::from_secs(5);
 
-/// What is promised; beside all other tests as much again.
+/// Returns the promised recovery time, doubled in the short form because other tests run in parallel.
 fn recovery_timeout() -> Duration {
     if is_long() { PROMISED_RECOVERY } else { 2 * PROMISED_RECOVERY }
 }
 
-/// A container whose checks and restarts are nobody's business here, on each server; and a job.
+/// Starts two servers with small disks, an idle container on each, and a job.
 fn populated_lab() -> Lab {
     let lab = Lab::with_tiny(2);
     lab.use_small_disks(192, 8_000);
@@ -35,7 +35,7 @@ fn populated_lab() -> Lab {
     lab
 }
 
-/// What must stay as it is.
+/// Returns the name, state and PID of every container, for comparison before and after a fault.
 fn container_states(lab: &Lab) -> Vec<(String, InstanceState, Option<u32>)> {
     let mut all: Vec<_> = lab.containers().into_iter().map(|one| (one.name, one.state, one.pid)).collect();
     all.sort();
@@ -51,7 +51,8 @@ fn argv(process: &Process) -> &str {
     process.argv.first().map_or("", String::as_str)
 }
 
-/// Nothing can be written on a server, and life goes on: seen, told, removed, and after the death of Roost's own processes.
+/// Checks that on a full disk `exec`, signals, status reports and removal still work, also after Roost's own processes are
+/// killed.
 fn works_on_a_full_disk(lab: &Lab, server: &str) {
     let before = container_states(lab);
     let (victim, gone) = (format!("on-{server}"), format!("goes-{server}"));
@@ -85,7 +86,7 @@ fn works_on_a_full_disk(lab: &Lab, server: &str) {
     eprintln!("{server}: as before {:?} after nothing could be written", freed.elapsed());
 }
 
-/// A container takes all there is: it is stopped, and says why; nobody else is.
+/// Checks that a container that fills the disk is stopped with an explanation, and that no other container is affected.
 fn stops_the_filling_container(lab: &Lab, server: &str, script: &str) {
     let before = container_states(lab);
     lab.ok(&["run", "-d", "--restart", "always", &format!("{server}:greedy"), "tiny", "--", "/bin/sh", "-c", script]);
@@ -108,7 +109,7 @@ fn a_full_disk_stops_only_the_container_that_filled_it() {
     let rounds = if is_long() { 20 } else { 1 };
     let scripts = [
         "while true; do dd if=/dev/zero of=/big bs=1M count=1 seek=$((n=n+1)) 2>/dev/null; done",
-        // A shell would end with `:`, a special built-in, when there is no file to be had.
+        // Use `true`, not `:`. A failed redirection on a special built-in such as `:` would exit the shell.
         "mkdir /many; while true; do true > /many/$((n=n+1)); done 2>/dev/null",
     ];
     for round in 0..rounds {
@@ -120,7 +121,7 @@ fn a_full_disk_stops_only_the_container_that_filled_it() {
     enforces_container_limits(&lab);
 }
 
-/// With a limit of its own a container is stopped long before the disk is full: for files, and for what it says.
+/// Checks that a container with a disk limit is stopped long before the disk is full, whether it writes files or logs.
 fn enforces_container_limits(lab: &Lab) {
     let limited = ["run", "-d", "--storage-opt", "size=6M", "--restart", "always"];
     let run = |name: &str, script: &str| lab.ok(&[&limited[..], &[name, "tiny", "--", "/bin/sh", "-c", script]].concat());
@@ -132,16 +133,16 @@ fn enforces_container_limits(lab: &Lab) {
     }
     lab.fails(&["run", "--storage-opt", "6M", "x", "tiny"], 2);
     lab.fails(&["run", "--storage-opt", "size=1", "x", "tiny"], 2);
-    // With more room it may go on.
+    // The container can start again with a higher limit.
     lab.ok(&["set", "files", "--storage-opt", "size=60M"]);
     lab.ok(&["start", "files"]);
     assert_eq!(lab.container("files").state, InstanceState::Running);
     lab.ok(&["rm", "-f", "files", "talker"]);
 }
 
-/// Whatever others could read or enter below a directory of ours, files of containers and images excepted.
+/// Collects the paths below `directory` that grant access to the group or to others. Files of containers and images are skipped.
 fn collect_non_private(directory: &Path, found: &mut Vec<String>) {
-    /// Their owners decide who reads these.
+    /// Directories whose permissions are set by containers, images or volumes rather than by Roost.
     const SKIPPED: [&str; 6] = ["fs", "upper", "work", "etc", "volumes", "netns"];
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());

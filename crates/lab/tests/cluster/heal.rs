@@ -1,4 +1,4 @@
-//! Servers die, are cut off, or become slow: jobs heal, and nothing runs or answers twice.
+//! Tests that jobs heal when servers die, are partitioned or become slow, and that no slot is duplicated in the plan or in DNS.
 
 use api::{
     plan::Wanted,
@@ -13,14 +13,14 @@ use std::{
     time::Duration,
 };
 
-/// Replacements run within 3 s on a quiet machine; this one may be as busy as it likes.
+/// The timeout for replacing lost instances. It takes 3 s on an idle machine; the rest is a margin for load.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(8);
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// A web server of one file.
+/// The arguments for BusyBox's web server, without the document root.
 const HTTPD: [&str; 6] = ["--", "/bin/httpd", "-f", "-p", "80", "-h"];
 
-/// How long a trouble lasts where the time is the point: as said, or with `ROOST_LONG` set, for how long it is promised.
+/// Returns how long a fault lasts: `seconds` normally, or the full `promised` time with `ROOST_LONG`.
 fn fault_duration(seconds: u64, promised: u64) -> Duration {
     Duration::from_secs(if lab::is_long() { promised } else { seconds })
 }
@@ -35,7 +35,7 @@ fn add_web(lab: &Lab, count: &str, more: &[&str]) {
     .concat());
 }
 
-/// Slots and ids of instances that run healthy where somebody knows of it.
+/// Returns the slot, server and address of each instance that is reported as running and healthy.
 fn running(job: &JobView) -> Vec<(u32, String, Ipv4Addr)> {
     let all = job.instances.iter().filter(|one| one.wanted == Some(Wanted::Run) && one.health == Some(Health::Healthy));
     all.filter(|one| one.state == InstanceState::Running)
@@ -88,7 +88,7 @@ fn an_image_outlives_the_server_that_imported_it() {
     let copied = |to: &str| lab.ok(&["events"]).stdout.contains(&format!("copied to {to}"));
     eventually(TIMEOUT, "two copies", || ["s1", "s3", "s4"].iter().filter(|to| copied(to)).count() == 2);
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    // The one that had no copy gets it from those that have.
+    // The server without a copy fetches the image from the servers that have one.
     for server in ["s1", "s3", "s4"] {
         let answer = lab.ok(&["run", "--rm", "--server", server, "kept", "--", "/bin/cat", "/kept"]);
         assert_eq!(answer.stdout, "here\n", "{server}");
@@ -98,7 +98,7 @@ fn an_image_outlives_the_server_that_imported_it() {
     assert_eq!(lab.ok(&["image", "list", "-q"]).stdout, "");
 }
 
-/// What the names `web.internal` and `web-<slot>.web.internal` ever meant on one server while somebody asked all the time.
+/// The results of continuously resolving `web.internal` and `web-<slot>.web.internal` on one server.
 #[derive(Default)]
 struct DnsResults {
     duplicates: Vec<String>,
@@ -139,14 +139,14 @@ fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
         assert!(is_complete(&lab.job("web"), "s2"), "{:?}", lab.job("web").instances);
         std::thread::sleep(Duration::from_millis(500));
     }
-    // What was replaced runs on where nobody can be told, and that is right.
+    // The replaced instances keep running on the partitioned server, as intended, because it receives no new assignment.
     assert!(
         lab.inventory("s2").added_since(&before).iter().any(|line| line.contains("httpd")),
         "s2 lives by its last assignment"
     );
     lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     let healed = base::env::instant();
-    // The web server is deaf to the request to stop, and its grace is the default one of ten seconds: it gets less.
+    // The web server ignores SIGTERM. It must be killed before its default grace period of ten seconds is over.
     before.assert_no_leaks(&lab, "s2", Duration::from_secs(10));
     let job = lab.job("web");
     assert!(is_complete(&job, "") && job.instances.len() == 6, "{:?}", job.instances);
@@ -177,7 +177,7 @@ fn a_slow_and_lossy_server_is_not_declared_lost() {
         std::thread::sleep(Duration::from_millis(500));
     }
     assert_eq!(ids(&lab.job("web")), before);
-    // It is slow, not gone: commands still get through.
+    // Commands still reach the slow server.
     let there = lab.instances_on("web", "s2").remove(0);
     lab.ok(&["exec", &there.name, "--", "/bin/true"]);
     lab.sandbox(&["heal", "s2"]).run().assert_code(0);

@@ -1,18 +1,19 @@
-//! What others do to a server while containers run: firewalls, network services, whoever tidies up.
+//! Tests outside interference with a server while containers run, such as by firewalls, network services and temporary file
+//! cleaners.
 
 use api::cluster::server::Liveness;
 use lab::{Client, Lab, Netns, OUTSIDE, eventually};
 use std::{net::SocketAddr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// A network that somebody has damaged works again within this time: two seconds, and what a loaded machine adds.
+/// The timeout for repairing a damaged network: two seconds plus a margin for load.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A web server in the foreground.
+/// The command that runs BusyBox's web server in the foreground.
 const HTTPD: [&str; 6] = ["/bin/httpd", "-f", "-p", "80", "-h", "/www"];
 
-/// What is done to `s2`. Each exits with 0 only if it has had an effect.
+/// Shell commands that damage the network of `s2`. Each exits with 0 only if it had an effect.
 const DAMAGE: [&str; 11] = [
     "nft flush ruleset",
     "nft delete table inet roost",
@@ -48,7 +49,7 @@ fn a_damaged_network_is_repaired() {
     }
     let after = lab.container("on-s2");
     assert_eq!((after.pid, after.restarts, after.started), (before.pid, 0, before.started));
-    // Who was adopted by a new agent is repaired as well.
+    // The network of a container that a restarted agent has adopted is repaired too.
     lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
     eventually(TIMEOUT, "the agent is back", || lab.roost(&["exec", "on-s2", "--", "/bin/true"]).code == 0);
     lab.exec_on("s2", &["sh", "-c", DAMAGE[7]]).run().assert_code(0);
@@ -61,7 +62,7 @@ fn deleting_files_from_run_does_no_harm() {
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "s2:c1", "tiny", "--", "/bin/sleep", "600"]);
     let before = lab.container("c1");
     let daemons = || lab.processes("s2").iter().filter(|process| process.is_roost("daemon")).count();
-    // As systemd-tmpfiles does with what is old: sockets in use and mounts stay.
+    // Imitate systemd-tmpfiles, which deletes old files but keeps mounts and sockets in use.
     let tidy = "find /run/roost -xdev -type f -delete; find /run/roost -xdev -depth -type d -empty -delete; ls /run/roost";
     lab.exec_on("s2", &["sh", "-c", tidy]).run().assert_code(0);
     let whole = || {
@@ -109,7 +110,7 @@ fn a_server_whose_address_changes_stays_in_its_cluster() {
     eventually(TIMEOUT, "other containers reach it", || page(&near, (before.address.unwrap(), 80).into()));
     eventually(TIMEOUT, "clients reach it", || page(&outside, "10.200.0.77:8080".parse().unwrap()));
     lab.ok(&[&["run", "-d", "s2:new", "tiny"], &HTTPD[..]].concat());
-    // The manager as well: it calls the others, which look for it where it was.
+    // Now move the manager. It must contact the other servers, because they only have its old address.
     move_to(&lab, "s1", "10.200.0.78");
     eventually(TIMEOUT, "s2 follows its manager", || lab.server_views().iter().all(|view| view.liveness == Liveness::Alive));
     eventually(TIMEOUT, "root on s2 finds it", || lab.command_on("s2", &["server", "list"]).run().code == 0);
@@ -118,7 +119,7 @@ fn a_server_whose_address_changes_stays_in_its_cluster() {
     assert_eq!(lab.container("on-s2").pid, before.pid);
 }
 
-/// A laptop, say, that is carried elsewhere.
+/// The typical case is a laptop that moves to another network.
 #[test]
 fn a_single_server_cluster_survives_an_address_change() {
     let lab = Lab::with_tiny(1);
@@ -129,7 +130,7 @@ fn a_single_server_cluster_survives_an_address_change() {
     let page = lab.netns(OUTSIDE).run(|| Client::get("10.200.0.77:8080".parse().unwrap()));
     assert_eq!((page.unwrap(), lab.container("web").pid), ("tiny\n".to_owned(), before.pid));
     assert!(lab.ok(&["token", "create"]).stdout.contains("roost-1-"));
-    // Without any network at all as well.
+    // The cluster also works with no network at all.
     lab.exec_on("s1", &["ip", "link", "set", "eth0", "down"]).run().assert_code(0);
     std::thread::sleep(Duration::from_secs(4));
     lab.ok(&["run", "-d", "newer", "tiny", "--", "/bin/sleep", "600"]);

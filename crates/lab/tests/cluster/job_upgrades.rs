@@ -1,16 +1,16 @@
-//! Jobs change under constant requests: none is lost.
+//! Tests that no request is lost while jobs are upgraded, rolled back, scaled or drained.
 
 use api::view::JobView;
 use lab::{Lab, OUTSIDE, RequestLoop, Requests, RootFs, eventually};
 use std::{net::SocketAddr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A web server in the foreground that ends the way it should: at once, when it is told to.
+/// A shell script that runs a web server and exits immediately on SIGTERM.
 const SERVE: &str = "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait";
 
-/// A job of web servers on port 8080 of every server, and somebody who asks all of them all the time.
+/// Adds a job of web servers published on port 8080 of every server, and starts a request loop against all servers.
 fn start_web_with_load(lab: &Lab, count: &str) -> RequestLoop {
     lab.import("two", RootFs::tiny().file("www/index.html", "two\n"));
     let add = ["addjob", "tiny", count, "--name", "web", "-p", "8080:80", "--health-http", "80/", "--healthy-deadline", "10s"];
@@ -59,7 +59,7 @@ fn a_failing_upgrade_rolls_back_and_loses_no_request() {
     let ids = |job: &JobView| job.instances.iter().map(|one| one.id).collect::<Vec<_>>();
     let kept = ids(&lab.job("web")).iter().filter(|id| ids(&before).contains(id)).count();
     assert!(kept >= 3, "only {kept} of 4 instances were left alone");
-    // And one that runs but never answers, up to its deadline.
+    // Repeat with a version that runs but does not become healthy before its deadline.
     let out = lab.fails(&["upgradejob", "web", "--", "/bin/sh", "-c", "echo deaf; exec sleep 600"], 7);
     assert!(out.stderr.contains("deaf"), "{out}");
     asking.stop().assert_none_lost(100);
@@ -87,7 +87,7 @@ fn a_drain_starts_the_replacement_first_and_loses_no_request() {
     asking.stop().assert_none_lost(100);
 }
 
-/// An image whose check passes as long as `/tmp/ok` is there.
+/// Builds the image `checked`, whose health check passes while `/tmp/ok` exists, and `unchecked`, which disables that check.
 fn build_checked_images(lab: &Lab) {
     let folder = lab.files().join("checked");
     std::fs::create_dir(&folder).unwrap();
@@ -117,7 +117,7 @@ fn the_image_health_check_applies_and_a_late_failure_rolls_back() {
     lab.ok(&[&add[..], &["/bin/sh", "-c", &serve("true")]].concat());
     let asking = Requests::start(&lab.netns(OUTSIDE), vec![(lab.address("s1"), 8080).into()]);
     let before = lab.job("web");
-    // It answers all the time; its check knows that something is wrong with it.
+    // This version keeps answering requests, but its health check starts to fail after four seconds.
     let breaks = serve("(sleep 4; rm /tmp/ok) & true");
     let out = lab.fails(&["upgradejob", "web", "--", "/bin/sh", "-c", &breaks], 7);
     assert!(out.stderr.contains("healthy at first"), "{out}");

@@ -1,4 +1,4 @@
-//! The cluster under faults and changes.
+//! Tests of the cluster under faults, restarts and upgrades.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 

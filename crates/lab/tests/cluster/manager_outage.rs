@@ -1,4 +1,4 @@
-//! Servers without a manager: they take dead backends out by themselves, and answer commands about their own containers.
+//! Tests servers during a manager outage: they remove dead backends by themselves and answer commands about their own containers.
 
 use api::view::ContainerView;
 use lab::{Client, Lab, OUTSIDE, Output, Requests, eventually};
@@ -10,9 +10,10 @@ use std::{
     time::Duration,
 };
 
-/// The promise is five seconds. A loaded machine gets more, but less than TCP needs to notice a dead manager.
+/// The timeout for detecting a dead backend. Five seconds are promised. This adds a margin for load, but is less than TCP needs
+/// to detect a dead manager.
 const DETECT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that takes longer went to a dead backend.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -54,7 +55,7 @@ fn resolve(lab: &Lab, server: &str, name: &str) -> BTreeSet<Ipv4Addr> {
     lab.netns(server).run(|| Client::resolve(resolver, name)).unwrap().into_iter().collect()
 }
 
-/// Waits until the published port and the name of `web` lead to exactly these instances on a server.
+/// Waits until, on `server`, the published port and the DNS name of `web` point to exactly these instances.
 #[track_caller]
 fn expect_backends(lab: &Lab, server: &str, what: &str, instances: &[&ContainerView]) {
     let (began, addresses) = (base::env::instant(), instances.iter().filter_map(|one| one.address).collect::<BTreeSet<_>>());
@@ -66,7 +67,7 @@ fn expect_backends(lab: &Lab, server: &str, what: &str, instances: &[&ContainerV
     eprintln!("{what}: after {:.1} s", began.elapsed().as_secs_f32());
 }
 
-/// Kills a part of Roost and keeps it dead, by stopping the daemon that would restart it. Returns that daemon.
+/// Kills a Roost process and prevents its restart by pausing the daemon. Returns the paused daemon.
 fn kill_without_restart(lab: &Lab, server: &str, part: &str) -> lab::Process {
     let daemon = lab.roost_process(server, "daemon").unwrap();
     daemon.signal(Signal::SIGSTOP);
@@ -109,7 +110,7 @@ fn dead_servers_leave_ports_balancers_virtual_addresses_and_names_until_they_ret
     eventually(TIMEOUT, "a flow reaches each instance", || flows.send() == [1; 4]);
     assert_eq!(resolve(lab, "s2", "db.internal").len(), 4);
 
-    // A cut closes no connection, so only the missing answers to heartbeats show it.
+    // A partition closes no connection, so it can only be detected by missed heartbeats.
     lab.sandbox(&["cut", "s1"]).run().assert_code(0);
     let living = [&web[1], &web[2], &web[3]];
     expect_backends(lab, "s2", "the manager's server is out", &living);
@@ -119,7 +120,7 @@ fn dead_servers_leave_ports_balancers_virtual_addresses_and_names_until_they_ret
     assert_eq!(resolve(lab, "s2", &format!("web-{}.web.internal", web[0].slot)).len(), 0);
     eventually(DETECT_TIMEOUT, "the open UDP flows reach living instances", || flows.send()[1..].iter().sum::<usize>() == 4);
 
-    // Neither a new agent here nor a dead agent elsewhere changes anything.
+    // Restarting this server's agent and killing another server's agent must not lose any request.
     let requests = Requests::start(&lab.netns(OUTSIDE), vec![port]);
     lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
     let daemon = kill_without_restart(lab, "s3", "agent");
@@ -148,7 +149,7 @@ fn instances_follow_their_health_also_behind_a_firewall_and_an_isolated_server_e
     lab.resolver("s2");
     let _daemon = kill_without_restart(lab, "s1", "manager");
 
-    // The manager's own server answers about its containers too.
+    // The manager's own server also answers commands about its containers.
     let error = run_on(lab, "s1", "job list").assert_code(8).stderr;
     assert!(error.contains("the manager on s1") && error.contains("systemctl restart roost"), "{error}");
     assert_eq!(run_on(lab, "s1", "ls -q").assert_code(0).text(), web[0].name);

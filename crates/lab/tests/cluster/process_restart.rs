@@ -1,4 +1,5 @@
-//! `kill -9` of Roost's own processes: containers and their connections live on, and changes arrive afterwards.
+//! Tests `kill -9` of Roost's own processes: containers and their connections survive, and pending changes are applied
+//! afterwards.
 
 use api::view::{ContainerView, InstanceState};
 use lab::{Lab, Netns, OUTSIDE, eventually, start_time};
@@ -9,12 +10,13 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The containers that must not notice anything, and their ports: one beside the manager, one beside an agent only.
+/// The server, name and port of each container that must be unaffected. One shares a server with the manager; the other has only
+/// an agent.
 const ECHO_CONTAINERS: [(&str, &str, u16); 2] = [("s1", "one", 7001), ("s2", "two", 7002)];
 
-/// A connection through a published port to a program that says every line back.
+/// A connection through a published port to an echo server.
 struct Connection {
     stream: TcpStream,
     lines_sent: u32,
@@ -37,7 +39,7 @@ impl Connection {
     }
 }
 
-/// What of a container must stay as it is.
+/// The properties of a container that must not change.
 #[derive(Debug, PartialEq, Eq)]
 struct StableState {
     id: Option<String>,
@@ -52,10 +54,10 @@ fn stable_state(view: &ContainerView) -> StableState {
     StableState { id, pid: view.pid, started: view.started, restarts: view.restarts, state: view.state }
 }
 
-/// Numbers and start times of the containers' programs, as the kernel knows them.
+/// Returns the PIDs and start times of the containers' programs, from `/proc`.
 fn programs(lab: &Lab) -> Vec<(i32, u64)> {
     let all = ["s1", "s2"].iter().flat_map(|server| lab.processes(server));
-    // The listener, and what it has become for the connection that is open.
+    // Match the listener (`nc`) and the `cat` that it runs for the open connection.
     all.filter(|process| process.argv.first().is_some_and(|program| program == "/bin/nc" || program == "/bin/cat"))
         .filter_map(|process| Some((process.pid, start_time(process.pid)?)))
         .collect()
@@ -92,12 +94,13 @@ fn connected_lab() -> (Lab, Vec<Connection>) {
     (lab, connections)
 }
 
-/// Kills these of Roost's processes at once, and looks that nothing else has noticed, then and afterwards.
+/// Kills the given Roost processes together, and checks that containers and connections are unaffected during and after the
+/// restart.
 fn assert_survives_kill(words: &[&str]) {
     let (lab, mut connections) = connected_lab();
     let views = || lab.containers().iter().map(stable_state).collect::<Vec<_>>();
     let before = views();
-    // A check that is just under way has a program as well, for a moment.
+    // A health check in progress briefly adds a process, so wait for the exact count.
     let mut kernel = Vec::new();
     eventually(TIMEOUT, "two listeners with a connection each", || {
         kernel = programs(&lab);
@@ -117,7 +120,7 @@ fn assert_survives_kill(words: &[&str]) {
         eventually(TIMEOUT, "everything is as before", || lab.roost(&["ls", "-q"]).code == 0 && views() == before);
         eventually(TIMEOUT, "the same programs, and no others", || programs(&lab) == kernel);
     }
-    // They are adopted: what they are told, they do.
+    // The new agents have adopted the containers, so commands reach them.
     for (_, name, _) in ECHO_CONTAINERS {
         eventually(TIMEOUT, "exec gets through", || lab.roost(&["exec", name, "--", "/bin/true"]).code == 0);
     }
@@ -167,14 +170,14 @@ fn a_change_made_while_an_agent_was_away_arrives_when_it_is_back() {
     lab.ok(&["run", "-d", "--stop-timeout", "1s", "s2:old", "tiny", "--", "/bin/sleep", "600"]);
     lab.ok(&["addjob", "tiny", "2", "--name", "job", "--stop-timeout", "1s", "-s", "spread", "--", "/bin/sleep", "600"]);
     let (daemon, agent) = (lab.roost_process("s2", "daemon").unwrap(), lab.roost_process("s2", "agent").unwrap());
-    // Who would start it again is held, so that the agent stays away for as long as it takes.
+    // Pause the daemon so that it does not restart the agent until the test resumes it.
     daemon.signal(Signal::SIGSTOP);
     agent.signal(Signal::SIGKILL);
     eventually(TIMEOUT, "the agent is gone", || !agent.is_alive());
     let away = base::env::instant();
     lab.ok(&["stop", "--detach", "s2:old"]);
     lab.ok(&["scalejob", "job", "4", "--detach"]);
-    // Three seconds without it: the time is the point, and nothing can be true before.
+    // Keep the agent down for three seconds. The duration itself is under test, so there is no condition to wait for.
     while away.elapsed() < Duration::from_secs(3) {
         assert!(lab.roost_process("s2", "agent").is_none());
         std::thread::sleep(Duration::from_millis(100));

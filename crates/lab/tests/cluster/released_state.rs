@@ -1,11 +1,12 @@
-//! The current binary runs on the state and the backup that release befae8b wrote. `compat/make-fixture.sh` shows what they hold.
+//! Tests that the current binary runs on the state and the backup that release befae8b wrote. `compat/make-fixture.sh` shows
+//! their contents.
 
 use lab::{Lab, OUTSIDE, command_line::ok, eventually};
 use std::{fs, time::Duration};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Unpacks the fixture into the lab's folder, and returns that folder.
+/// Unpacks the fixture into the lab's temporary directory and returns that directory.
 fn unpack_fixture(lab: &Lab) -> String {
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat/format-1.tar.zst");
     let folder = lab.files().display().to_string();

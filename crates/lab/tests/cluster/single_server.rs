@@ -1,17 +1,18 @@
-//! One machine, no configuration: `roost up -d`, a container, a page, `roost down`, and nothing is left.
+//! Tests a single machine without configuration: `roost up -d`, a container that serves a page, and `roost down`, which must
+//! leave nothing behind.
 //!
-//! The machine is played by namespaces with an empty `/run` and an empty state directory. Control groups have no such thing that would
-//! fit here, so these tests are one: two machines at once would find each other's.
+//! Namespaces with an empty `/run` and an empty state directory stand in for the machine. Cgroups cannot be isolated in the same
+//! way, so everything is one test: two such machines would find each other's cgroups.
 
 use lab::{Output, RootFs, TestCommand, binary, eventually};
 use std::{collections::BTreeSet, path::Path, process::Command, time::Duration};
 
-/// Longer than the whole script takes on a loaded machine.
+/// A generous timeout for the whole script on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Groups of a Roost of this very machine, which is none of ours to end.
+/// The cgroup of a Roost that runs directly on the host. The test must not touch it, so it waits until the cgroup is gone.
 const HOST_CGROUP: &str = "/sys/fs/cgroup/pids/roost";
 
-/// Everything that Roost makes somewhere.
+/// Defines the shell function `look`, which lists every kind of resource that Roost creates on a machine.
 const INVENTORY_FUNCTION: &str = r#"
 look() {
     echo "== $1"
@@ -28,7 +29,7 @@ look() {
 }
 "#;
 
-/// What somebody types who tries Roost for the first time; and the same once more, ended by force.
+/// The commands of a first-time user, followed by a second run in which Roost's processes are killed before `roost down`.
 const SCRIPT: &str = r#"
 mount -t tmpfs none /run && mount -t tmpfs none /var/lib && mkdir /var/lib/roost && mount -t tmpfs none /var/lib/roost && ip link set lo up && hostname one
 look before
@@ -57,7 +58,7 @@ echo "exit $?"
 echo "exit $?"
 "#;
 
-/// The part of the script's output under this heading.
+/// Returns the section of the script's output under the heading `name`.
 fn section<'a>(out: &'a Output, name: &str) -> &'a str {
     let heading = format!("== {name}\n");
     let start = out.stdout.find(&heading).unwrap_or_else(|| panic!("no {name}\n{out}")) + heading.len();
@@ -93,7 +94,7 @@ fn up_run_curl_down() {
     assert!(section(&out, "up").starts_with("web\nexit 0\ntiny\nexit 0\nweb\n"), "{out}");
     assert!(out.stderr.contains("✓ cluster \"home\" is up") && out.stderr.contains("✓ web running on one at 10.0.1.2"), "{out}");
     let (before, during) = (section_lines(&out, "before"), section_lines(&out, "during"));
-    // The looks see what there is to see, else what is gone afterwards would prove nothing.
+    // Check that the inventory detects each kind of resource. Otherwise an empty difference afterwards would prove nothing.
     for kind in ["process ", "mount ", "link roost0", "nft ", "group ", "file "] {
         assert!(during.difference(&before).any(|line| line.starts_with(kind)), "nothing of {kind} while it runs\n{out}");
     }

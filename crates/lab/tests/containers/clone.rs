@@ -1,4 +1,4 @@
-//! Containers as they stand become images, other containers, jobs, and snapshots to go back to.
+//! Tests that create images, clones, jobs and snapshots from a container's current files.
 
 use api::{
     image::ImageRecord,
@@ -7,12 +7,12 @@ use api::{
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const SLEEP: [&str; 4] = ["--stop-timeout", "0", "--", "/bin/sleep"];
 
-/// A container on a server that has changed a file, deleted one, and made one.
+/// Runs a container on `server`, then changes, deletes and creates files in it.
 fn run_modified(lab: &Lab, name: &str, server: &str) {
     lab.ok(&[&["run", "-d", name, "tiny", "--server", server], &SLEEP[..], &["3600"]].concat());
     write(lab, name, "one");
@@ -27,7 +27,7 @@ fn write(lab: &Lab, container: &str, text: &str) {
     sh(lab, container, &format!("echo {text} > /srv/state"));
 }
 
-/// What the changes look like from inside.
+/// Returns the state of the modified files as seen inside the container.
 fn file_state(lab: &Lab, container: &str) -> String {
     sh(lab, container, "cat /srv/state; ls /www; test -e /etc/group && echo group; true")
 }
@@ -51,7 +51,7 @@ fn a_commit_captures_the_current_files() {
     assert!(out.stderr.contains("web:2@sha256:"), "{out}");
     let after = lab.container("c1");
     assert_eq!((after.id, after.pid, after.state), (before.id, before.pid, InstanceState::Running), "it went on");
-    // Wherever it runs, it is as it was read; what the base does since is its own.
+    // The image has the committed files on every server. Later changes in the base container do not affect it.
     write(&lab, "c1", "two");
     for place in ["s1", "s2", "s3"] {
         let name = format!("on-{place}");
@@ -64,7 +64,7 @@ fn a_commit_captures_the_current_files() {
     lab.ok(&[&["run", "-d", "four", "web:4", "--server", "s1"], &SLEEP[..], &["3600"]].concat());
     assert_eq!(file_state(&lab, "four"), "two\nfresh\n");
     assert!(images(&lab, &[]).iter().any(|image| image.name == "web:4"));
-    // One that never ran has changed nothing.
+    // A container that never ran commits to an unchanged image.
     lab.ok(&["create", "s3:new", "tiny", "/bin/sleep", "9"]);
     lab.ok(&["commit", "new", "plain"]);
     lab.ok(&[&["run", "-d", "plain1", "plain", "--server", "s2"], &SLEEP[..], &["3600"]].concat());
@@ -92,7 +92,7 @@ fn a_clone_runs_on_any_server_and_is_independent() {
     assert_eq!(file_state(&lab, "c3"), "other\nfresh\n");
     assert!(images(&lab, &[]).iter().all(|image| !image.name.starts_with("commit/")), "they are our own business");
     assert_eq!(images(&lab, &["-a"]).iter().filter(|image| image.name.starts_with("commit/")).count(), 2);
-    // Its base may go; a clone needs it no more.
+    // A clone keeps working after its base container is removed.
     lab.ok(&["rm", "-f", "c1", "c2"]);
     lab.ok(&["restart", "c3"]);
     assert_eq!(file_state(&lab, "c3"), "other\nfresh\n");
@@ -113,11 +113,11 @@ fn a_restored_container_keeps_its_name_address_and_server() {
     assert_eq!((server(&now), now.address, now.state), (server(&was), was.address, InstanceState::Running));
     assert_eq!(file_state(&lab, "c1"), CHANGED);
     assert_eq!(sh(&lab, "c1", "test -e /junk || echo clean"), "clean\n");
-    // The same one again, since it has changed again.
+    // Restoring the same snapshot again must discard the newer changes.
     write(&lab, "c1", "three");
     lab.ok(&["restoresnapshot", "c1", "before"]);
     assert_eq!(file_state(&lab, "c1"), CHANGED);
-    // One that is stopped stays so.
+    // A stopped container stays stopped after a restore.
     lab.ok(&["stop", "c1"]);
     lab.ok(&["snapshot", "restore", "s2:c1", "snap0"]);
     assert_eq!(lab.container("c1").state, InstanceState::Stopped);
@@ -131,7 +131,7 @@ fn a_restored_container_keeps_its_name_address_and_server() {
     assert_eq!(names(&["listsnapshots"]), ["before", "snap0"]);
     assert!(images(&lab, &[]).iter().all(|image| image.snapshot().is_none()), "image list shows none");
     assert_eq!(images(&lab, &["-a"]).iter().filter(|image| image.name.starts_with("snapshot/c1:")).count(), 2);
-    // It lives on what was snap0, which can go by name all the same.
+    // The snapshot `snap0` can be deleted even though the container now runs from its image.
     lab.ok(&["delsnapshot", "c1", "snap0"]);
     lab.ok(&["restart", "c1"]);
     assert_eq!(file_state(&lab, "c1"), "two\nfresh\n");
@@ -156,7 +156,7 @@ fn flags_change_the_settings_of_a_base_container_or_are_refused() {
 fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     let lab = Lab::with_tiny(3);
     run_modified(&lab, "c1", "s2");
-    // What all of them need of the image is there already.
+    // Distribute the base image to all servers first.
     lab.ok(&["addjob", "tiny", "3", "--name", "warm", "-r", "1", "--stop-timeout", "0", "--", "/bin/sleep", "3600"]);
     let pid = lab.container("c1").pid;
     let out = lab.ok(&["addjob", "c1", "5"]);
@@ -170,7 +170,7 @@ fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     };
     assert!(all(CHANGED));
     assert_eq!(lab.container("c1").pid, pid, "the base went on");
-    // Each is one of its own.
+    // Each instance has its own files.
     write(&lab, "c1/1", "alone");
     assert_eq!(file_state(&lab, "c1/2"), CHANGED);
     write(&lab, "c1", "two");
@@ -179,7 +179,7 @@ fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     eventually(TIMEOUT, "all are of the base as it stood then", || all("two\nfresh\n"));
     lab.ok(&["rollbackjob", "c1"]);
     eventually(TIMEOUT, "all are as they were first", || all(CHANGED));
-    // What it may go back to cannot be deleted.
+    // Images that the job can roll back to cannot be deleted.
     let records = images(&lab, &["-a"]);
     let ours: Vec<_> = records.iter().filter(|image| image.name.starts_with("commit/c1:")).collect();
     assert_eq!(ours.len(), 2, "{records:?}");

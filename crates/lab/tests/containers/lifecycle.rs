@@ -1,4 +1,4 @@
-//! Every life-cycle command, typed on any server, on a container of any other.
+//! Tests every lifecycle command, run on one server against a container on another.
 
 use api::view::InstanceState;
 use lab::{Lab, eventually};
@@ -9,13 +9,13 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Three looks of an agent, 15 s apart, on a loaded machine.
+/// The timeout for three usage samples, which an agent takes 15 s apart, on a loaded machine.
 const SAMPLES_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Where commands are typed, and where their container is.
+/// Pairs of the server that runs the commands and the server that hosts the container.
 const PAIRS: [(&str, &str); 3] = [("s1", "s3"), ("s2", "s1"), ("s3", "s2")];
 
 #[test]
@@ -121,7 +121,7 @@ fn logs_come_from_any_server() {
     assert!(stamped.stdout.lines().all(|line| line.starts_with("20") && line.contains(" line ")), "{stamped}");
     let mut following = lab.command_on("s1", &["logs", "-f", "--tail", "1", "s2:talk"]).start();
     eventually(TIMEOUT, "the last line so far", || following.stderr().contains("bad"));
-    // Only what comes from here on is younger than this pause.
+    // Pause so that `--since` can separate the following lines from the earlier ones.
     let young = Duration::from_secs(2);
     std::thread::sleep(young);
     lab.ok(&["exec", "talk", "--", "/bin/touch", "/go"]);
@@ -133,7 +133,8 @@ fn logs_come_from_any_server() {
     assert_eq!(following.wait(TIMEOUT).code, 0);
 }
 
-/// `folder/.`, links to folders, and what is strange about files, there and back.
+/// Checks `cp` in both directions with `dir/.`, symbolic links to directories, hard links, sparse files, sockets and non-UTF-8
+/// names.
 fn check_special_copies(lab: &Lab, dir: &Path) {
     let inside = |script: &str| lab.ok(&["exec", "box", "--", "/bin/sh", "-c", script]).stdout;
     let cp = |from: &Path, to: &str| lab.command(&["cp", &from.display().to_string(), to]).run().assert_code(0);
@@ -192,7 +193,7 @@ fn cp_works_in_both_directions() {
     cp("box:/srv/tree", &path("came")).assert_code(0);
     assert!(std::fs::read(dir.join("came/deep/big")).unwrap() == big);
     assert_eq!(std::fs::read_link(dir.join("came/link")).unwrap().to_str(), Some("run.sh"));
-    // An archive out of a container, and into one.
+    // Copy a tar stream out of the container and back in.
     assert!(cp("/bin/busybox", "box:/etc/passwd/").assert_code(2).stderr.contains("is a file in the container"));
     let tar = cp("box:/etc/passwd", "-").assert_code(0).stdout;
     lab.command_on("s2", &["cp", "-", "box:/srv/tree"]).stdin(tar.clone()).run().assert_code(0);
@@ -201,7 +202,7 @@ fn cp_works_in_both_directions() {
     cp("box:/etc/hostname-that-is-not", &path("none")).assert_code(3);
     cp(&path("not-here"), "box:/srv").assert_code(3);
     check_special_copies(&lab, &dir);
-    // A stopped container's files are there as well, and so is what is mounted when it runs.
+    // `cp` also works on a stopped container, including paths that are mounted when it runs.
     std::fs::create_dir(dir.join("mounted")).unwrap();
     let mount = format!("{}:/data", dir.join("mounted").display());
     lab.ok(&["create", "s2:idle", "tiny", "-v", &mount, "--", "/bin/sleep", "600"]);
@@ -227,7 +228,7 @@ fn files_go_into_and_out_of_a_container_that_was_never_started() {
         lab.ok(&["cp", &own, "c1:/srv/own"]);
         let made = lab.container("c1");
         assert_eq!((made.state, made.exit_code, made.restarts), (InstanceState::Stopped, None, 0));
-        // An agent that comes anew finds it so.
+        // The copied file is still accessible after the agent restarts.
         lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
         eventually(TIMEOUT, "files again", || lab.roost(&["cp", "c1:/srv/own", "-"]).code == 0);
         lab.ok(&["start", "c1"]);
@@ -268,7 +269,7 @@ fn stats_and_top_see_the_whole_cluster() {
     assert!(out.stdout.contains("busy") && out.stdout.contains("idle") && out.stdout.contains("64M"), "{out}");
     let out = lab.command_on("s2", &["top"]).run().assert_code(0);
     assert!(out.stdout.lines().nth(1).is_some_and(|line| line.starts_with("busy")), "{out}");
-    // Its old instance takes its time to stop beside the new one.
+    // The old instance stops slowly, so it overlaps with the new one.
     lab.ok(&["addjob", "tiny", "1", "--name", "web", "--stop-timeout", "5s", "--", "/bin/sleep", "600"]);
     lab.ok(&["upgradejob", "web", "-e", "A=1", "--monitor", "0"]);
     let out = lab.ok(&["stats", "--quiet"]);
@@ -289,7 +290,7 @@ fn stats_show_past_samples() {
     assert!(last(0).cpu_milli > 50 && last(1).cpu_milli < 50 && last(1).memory.0 > 0, "{all:?}");
     let out = lab.ok(&["stats", "--since", "1h"]);
     assert!(out.stdout.starts_with("NAME") && out.stdout.lines().count() == 3, "{out}");
-    // What has ended is remembered as long as it is there.
+    // Samples of a stopped container are kept until the container is removed.
     lab.ok(&["stop", "--time", "0", "busy"]);
     let out = lab.ok(&["stats", "busy", "--since", "1h"]);
     assert!(out.stdout.starts_with("FROM") && out.stdout.lines().count() >= 2, "{out}");
@@ -307,7 +308,7 @@ fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected() {
     lab.ok(&["addjob", "tiny", "1", "--name", "job", "--on", "s2", "--stop-timeout", "0", "--", "/bin/sleep", "600"]);
     let out = lab.fails(&["exec", "s1:job/1", "--", "/bin/true"], 3);
     assert_eq!(out.stderr, "error: job/1 is on s2, not on s1\n");
-    // Forced, it does not wait for a program that is deaf to the request to stop, as `sleep` is in the first place of a container.
+    // `rm -f` does not wait for a program that ignores SIGTERM, as `sleep` does when it is PID 1.
     let forced = lab.ok(&["rm", "-f", "only"]);
     assert!(forced.elapsed < Duration::from_secs(8), "its grace of ten seconds was waited for\n{forced}");
 }
@@ -325,7 +326,8 @@ fn ports_and_bind_mounts_place_a_container_on_the_local_server() {
         assert_eq!(home(server, &format!("{server}-own"), &["-p", "127.0.0.1:8081:80"]), server);
         assert_eq!(home(server, &format!("{server}-files"), &["-v", "/srv:/srv"]), server);
     }
-    // A port is as good elsewhere, when it is taken here; an address of this server is not.
+    // If the port is taken on this server, the container is placed on another. That is not possible for a port bound to this
+    // server's address.
     assert_ne!(home("s2", "other", &["-p", "8080:80"]), "s2");
     lab.command_on("s2", &["run", "-d", "none", "tiny", "-p", "127.0.0.1:8081:80", "--", "/bin/sleep", "600"])
         .run()

@@ -1,9 +1,9 @@
-//! What programs said: of a whole job, and of instances that are gone.
+//! Tests the logs of whole jobs and of instances that no longer exist.
 
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -16,7 +16,8 @@ fn logs_of_a_crashed_instance_survive_its_replacement() {
         out.stdout + &out.stderr
     };
     eventually(TIMEOUT, "its last words are kept", || output(&["logs", "--previous", "broken/1"]).contains("DB_URL is missing"));
-    // Whether there is an instance just now or not: one that has just begun has said nothing yet.
+    // `logs` must show output whether or not the slot has an instance right now. A new instance may not have printed anything
+    // yet.
     for _ in 0..5 {
         eventually(TIMEOUT, "it is heard", || output(&["logs", "broken/2"]).contains("on broken-2"));
         std::thread::sleep(Duration::from_millis(200));

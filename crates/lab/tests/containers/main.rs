@@ -1,4 +1,4 @@
-//! Containers: their life, templates, streams and copies.
+//! Tests of containers: lifecycle, templates, streams and clones.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 

@@ -1,4 +1,4 @@
-//! Configs and secrets: files that containers are given, and what happens when they change.
+//! Tests configs and secrets: how they are projected into containers as files, and what happens when they change.
 
 use lab::{
     Lab,
@@ -8,11 +8,11 @@ use lab::{
 use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Says what it reads at its start and whenever it is told.
+/// A script that prints its config file at start-up and on every SIGHUP.
 const PRINT_CONFIG: &str = "trap 'cat /etc/app.conf' HUP; cat /etc/app.conf; while :; do sleep 600 & wait $!; done";
-/// In no other text on this machine.
+/// A secret value that appears in no other data on the machine.
 const CANARY: &str = "canary-8f1d6c2b9e";
 
 fn run_with_stdin(lab: &Lab, words: &[&str], text: &str) {
@@ -41,10 +41,10 @@ fn a_changed_config_reaches_and_signals_every_instance() {
     run_with_stdin(&lab, &["config", "set", "app", "-"], "two\n");
     eventually(TIMEOUT, "all have the second text", || all_say("two"));
     assert_eq!(processes(), before, "nobody was started again");
-    // One that comes later has it from the start.
+    // An instance that is added later starts with the new text.
     lab.ok(&["scalejob", "web", "+1"]);
     eventually(TIMEOUT, "the new one has it too", || last_line(&lab, &format!("web/{}", count + 1)) == "two");
-    // While a manager or an agent is away nothing is lost.
+    // A change made while a server is disconnected is delivered afterwards.
     lab.sandbox(&["cut", "s3"]).run().assert_code(0);
     run_with_stdin(&lab, &["config", "set", "app"], "three\n");
     lab.sandbox(&["heal", "s3"]).run().assert_code(0);
@@ -81,7 +81,7 @@ fn a_change_runs_a_command_or_restarts_the_container() {
     assert!(lab.ok(&["exec", "nothing", "ls", "-l", "/etc/app.conf"]).stdout.starts_with("-r--------"));
     lab.command(&["exec", "nothing", "/bin/sh", "-c", "echo x > /etc/app.conf"]).run().assert_code(1);
     lab.ok(&["rm", "-f", "read-only"]);
-    // A command that fails is said, and tried again until it works.
+    // A failing `--on-change` command is reported and retried until it succeeds.
     lab.ok(&[
         "run",
         "-d",
@@ -129,7 +129,7 @@ fn instances_restart_one_by_one_and_a_bad_config_stops_the_rollout() {
     assert_eq!(saying("good two"), 2, "a slot that waits for its replacement keeps its turn");
 }
 
-/// Files below a folder that hold a text.
+/// Collects the files below a directory that contain `text`.
 fn find_files_containing(folder: &Path, text: &[u8], found: &mut Vec<String>) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         match entry.file_type() {
@@ -174,7 +174,7 @@ fn a_secret_is_visible_only_to_its_containers() {
     assert_eq!((reads("web/1", "/run/secrets/db"), reads("web/2", "/run/secrets/db")), (CANARY.to_owned(), CANARY.to_owned()));
     assert_eq!(reads("whole", "/etc/secrets/db"), CANARY);
     assert_secret_not_leaked(&lab);
-    // A server that comes up again without its manager has all it needs.
+    // The secret is available again after the server restarts.
     let away = lab.instances_on("web", "s2")[0].name.clone();
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);

@@ -1,9 +1,9 @@
-//! Containers and jobs that come after others.
+//! Tests start-order dependencies (`--after`) between containers and jobs.
 
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MANUAL_HEALTH: [&str; 6] =
     ["--health-cmd", "test -e /srv/up", "--health-interval", "100ms", "--health-start-period", "60s"];
@@ -24,7 +24,7 @@ fn instances_are_placed_when_their_dependencies_are_met() {
     assert_eq!((lab.job("web").instances.len(), lab.container("last").server), (0, None));
     lab.ok(&["exec", "db", "touch", "/srv/up"]);
     [db, web, last].into_iter().for_each(|typed| drop(typed.wait(TIMEOUT).assert_code(0)));
-    // What runs is left alone, whatever becomes of what it came after.
+    // Running instances are unaffected when their dependency is removed.
     lab.ok(&["rm", "-f", "db"]);
     assert_eq!(lab.job("web").healthy, 2);
     lab.ok(&["scalejob", "web", "3", "--detach"]);
@@ -57,7 +57,7 @@ fn a_failed_dependency_is_reported_without_waiting() {
         let out = lab.fails(line, 6);
         assert!(out.stderr.contains("it comes after db, which has ended with exit code 3"), "{out}");
     }
-    // They are there, and begin when it is.
+    // The dependants were still created, and start once `db` runs.
     lab.fails(&["rename", "db", "base"], 4);
     lab.ok(&["rm", "db"]);
     lab.ok(&["run", "-d", "--name", "db", "tiny", "/bin/sleep", "600"]);

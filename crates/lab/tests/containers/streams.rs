@@ -1,4 +1,5 @@
-//! Streams of people: readers that stall or go away, signals to who runs something, long and unfinished lines, and many streams at once.
+//! Tests client streams: readers that stall or disconnect, signals sent to the client, long and unterminated lines, and many
+//! concurrent streams.
 
 use api::view::InstanceState;
 use lab::{Lab, Output, TestCommand, binary, eventually, is_long};
@@ -11,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(40);
 
-/// A script of a shell on the machine, in which `$ROOST` speaks with the cluster.
+/// Runs a Bash script on the host, in which `$ROOST` is the binary and talks to this cluster.
 fn script(lab: &Lab, text: &str) -> Output {
     let mut command = Command::new("/bin/bash");
     command.args(["-c", text]).current_dir(lab.files()).env("ROOST", binary());
@@ -37,12 +38,12 @@ fn stalled_readers_lose_nothing_and_closed_readers_end_the_command() {
             script(&lab, &format!("$ROOST {words} {says} 2>err | (sleep 4; cmp - all) && echo ${{PIPESTATUS[0]}}; cat err"));
         assert_eq!(out.stdout, "5\nEND\n", "{words}: {out}");
     }
-    // The other stream is the slow one.
+    // Repeat with a slow reader on standard error.
     let says = "-- /bin/sh -c 'seq 1 600000 >&2; echo END; exit 6'";
     let out =
         script(&lab, &format!("$ROOST exec c1 {says} 2>&1 >out | (sleep 4; cmp - all) && echo ${{PIPESTATUS[0]}}; cat out"));
     assert_eq!(out.stdout, "6\nEND\n", "{out}");
-    // Whoever has read enough.
+    // A reader that closes the pipe early must end the command.
     let ignores = "-- /bin/sh -c \"trap '' PIPE; while echo y; do :; done 2>/dev/null; exit 9\"";
     for (words, code) in
         [("exec c1 -- /bin/yes", 141), ("run --rm p2 tiny -- /bin/yes", 141), (&format!("run --rm p3 tiny {ignores}"), 9)]
@@ -54,11 +55,12 @@ fn stalled_readers_lose_nothing_and_closed_readers_end_the_command() {
     for words in ["logs -f talk", "attach talk"] {
         script(&lab, &format!("$ROOST {words} | true")).assert_code(0);
     }
-    // A command of a loop does not take the loop's lines; and what is given is given.
+    // `exec` in a `while read` loop must not consume the loop's input. An explicit `HOME` must override the user's home
+    // directory.
     let out = script(&lab, "printf 'a\\nb\\nc\\n' | while read word; do $ROOST exec c1 -- /bin/echo $word; done");
     assert_eq!(out.stdout, "a\nb\nc\n", "{out}");
     assert_eq!(lab.ok(&["exec", "-u", "user", "-e", "HOME=/srv", "c1", "--", "/bin/sh", "-c", "echo $HOME"]).text(), "/srv");
-    // Who leaves a command that reads nothing of what it is sent.
+    // Killing the client must end a command that never reads its input.
     let mut full = lab.command(&["exec", "-i", "c1", "--", "/bin/sleep", "4321"]).stdin(vec![b'x'; 30_000_000]).start();
     let runs = || lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("sleep 4321");
     eventually(TIMEOUT, "the command runs", runs);
@@ -76,7 +78,7 @@ fn a_reader_may_pause_for_longer_than_the_dead_server_timeout() {
     let all: String = (1..=600_000).map(|n| format!("{n}\n")).collect();
     std::fs::write(lab.files().join("all"), &all).unwrap();
     eventually(TIMEOUT, "all is in the log", || lab.ok(&["logs", "-n", "1", "said"]).stdout == "600000\n");
-    // As with a pager on whose first page somebody reads for a while; all of them at once.
+    // Imitate a pager that stays on its first page for a while. The three commands run concurrently.
     let lines = ["exec c1 -- /bin/cat /srv/all", "logs said", "cp c1:/srv/all - | (sleep 13; tar -xO)"];
     let rests = lines.map(|line| {
         let rest = if line.contains("sleep") { "cat" } else { "(sleep 13; cat)" };
@@ -98,7 +100,7 @@ fn run_forwards_signals_and_leaves_nothing_behind() {
         (&["/bin/sh", "-c", traps][..], Signal::SIGTERM, 3),
         (&["/bin/sh", "-c", traps], Signal::SIGHUP, 4),
         (&["/bin/sh", "-c", traps], Signal::SIGINT, 5),
-        // The first process of a container does not hear what it does not handle. It ends all the same.
+        // PID 1 of a container ignores signals that it has no handler for, but the container must still stop.
         (&["/bin/sleep", "600"], Signal::SIGTERM, 143),
     ];
     for (index, (words, signal, code)) in table.into_iter().enumerate() {
@@ -110,7 +112,7 @@ fn run_forwards_signals_and_leaves_nothing_behind() {
         assert_eq!(out.stdout.contains("bye"), code == 3, "{out}");
         assert!(!lab.containers().iter().any(|one| one.name == name), "{name} is gone with its program");
     }
-    // At whatever moment it comes.
+    // The signal must work at any point during start-up.
     for (index, millis) in [0, 15, 40, 80, 130, 200, 300, 500].into_iter().enumerate() {
         let program = run(&format!("q{index}"), &["/bin/sleep", "600"]);
         std::thread::sleep(Duration::from_millis(millis));
@@ -140,7 +142,7 @@ fn long_and_unterminated_lines_are_logged_unchanged() {
     eventually(TIMEOUT, "the question is followed", || following.stderr() == "Sure? ");
 }
 
-/// A request whose answer is not read further than its status.
+/// An open request whose response is read no further than its status.
 struct IdleRequest<S>(S);
 
 impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
@@ -149,7 +151,7 @@ impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
         Self(stream)
     }
 
-    /// Why it is refused, if it is.
+    /// Returns the response if its status is 400 or above.
     fn rejection(&mut self) -> Option<String> {
         let mut head = [0; 4096];
         let length = self.0.read(&mut head).unwrap();
@@ -158,12 +160,13 @@ impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
     }
 }
 
-/// So many of each kind: more than an agent carries for one caller.
+/// Returns the number of streams to open of each kind. It exceeds an agent's limit for one client.
 fn stream_count() -> usize {
     if is_long() { 500 } else { 140 }
 }
 
-/// The oldest sign of life and the oldest report, in seconds, that the manager had of any server while something was done.
+/// Returns the highest heartbeat age and the highest report age, in seconds, that the manager had for any server while `work`
+/// ran.
 fn max_ages(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
     let done = AtomicBool::new(false);
     let sample = || {
@@ -188,7 +191,7 @@ fn max_ages(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
     })
 }
 
-/// Jobs are placed, started, named and stopped as ever; and others get their commands through. How long it takes is said.
+/// Checks that jobs are still placed, started, resolved and stopped, and that other clients' commands work. Prints the timings.
 fn assert_responsive(lab: &Lab, when: &str) {
     let mut took = Vec::new();
     let [silence, report] = max_ages(lab, || {
@@ -203,7 +206,7 @@ fn assert_responsive(lab: &Lab, when: &str) {
             lab.command_on("s2", &["exec", &format!("{name}/1"), "--", "/bin/true"]).run().assert_code(0);
             lab.ok(&["deljob", &name]);
         }
-        // Longer than there may be between two reports of a server on which nothing happens.
+        // Wait for longer than the report interval of an idle server.
         std::thread::sleep(Duration::from_secs(if is_long() { 20 } else { 0 }));
     });
     eprintln!("{when}: a sign of life is {silence} s old at most, a report {report} s; jobs run after {took:?}");
@@ -223,12 +226,12 @@ fn idle_streams_never_block_containers_or_dns() {
     };
     let get = |rest: &str| format!("GET /v1/containers/c1/{rest} HTTP/1.1\r\nHost: x\r\n\r\n");
     let kinds = [post("exec", r#"{"command":["/bin/cat"],"stdin":true}"#), post("attach", "null"), get("logs?follow=true")];
-    // Copies wait for their place, so of those beyond their number nothing is heard yet.
+    // Copies over the limit are queued instead of rejected, so they get no response yet.
     let copy = get("archive?path=/srv/big");
     let begin = |request: &str| IdleRequest::send(UnixStream::connect(lab.socket("s1")).unwrap(), request);
     let mut held: Vec<_> = (0..stream_count()).map(|_| begin(&copy)).collect();
     for kind in &kinds {
-        // A few at a time, until one is refused for their number: on a loaded machine others may be refused for want of time.
+        // Open a few at a time until one is rejected because of the limit. On a loaded machine, others may fail with a timeout.
         let (mut opened, mut full) = (0, false);
         while !full || opened < stream_count() {
             assert!(opened < 2 * stream_count(), "so many of these are taken: {kind}");

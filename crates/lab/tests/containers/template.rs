@@ -1,4 +1,4 @@
-//! What a template can say of networks, names and probes, as users notice it: on real servers, through the API.
+//! Tests the network, naming and probe settings of pod templates, through the API on real servers.
 
 use api::{
     report::{Health, Phase},
@@ -9,11 +9,11 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVE: &str = "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait";
 
-/// Asks the API on a server's socket. Status and answer.
+/// Sends a POST request to the API socket of s1. Returns the status and the JSON response.
 #[track_caller]
 fn post(lab: &Lab, path: &str, body: &Value) -> (u16, Value) {
     let file = lab.files().join("body.json");
@@ -27,7 +27,7 @@ fn post(lab: &Lab, path: &str, body: &Value) -> (u16, Value) {
     (status.parse().unwrap(), serde_json::from_str(answer).unwrap_or(Value::Null))
 }
 
-/// A pod of `tiny` that runs a script, with more said of it.
+/// Returns a pod template that runs `script` in the image `tiny`. The fields of `container` and `pod` are merged into it.
 fn template(script: &str, container: &Value, pod: &Value) -> Value {
     let mut main = json!({"name": "main", "image": {"name": "tiny"}, "command": ["/bin/sh", "-c", script]});
     main.as_object_mut().unwrap().extend(container.as_object().unwrap().clone());
@@ -70,13 +70,13 @@ fn host_networking_and_no_networking_work() {
         (seen.phase, seen.health) == (Some(Phase::Running), Some(Health::Healthy))
     };
     eventually(TIMEOUT, "all run", || ["open", "shut", "plain"].into_iter().all(running));
-    // The server's address is the container's, and its ports are the server's.
+    // With host networking, the container shares the server's address and ports.
     assert_eq!(lab.container("open").address, Some(Ipv4Addr::new(10, 200, 0, 2)));
     assert_eq!(lab.curl("http://10.200.0.2/").assert_code(0).stdout, "tiny\n");
     eventually(TIMEOUT, "its name", || lab.dig("s1", "open.internal") == [Ipv4Addr::new(10, 200, 0, 2)]);
     assert_eq!(exec_script(&lab, "plain", "wget -q -O - http://open/"), "tiny\n");
     assert!(exec_script(&lab, "open", "nslookup plain.internal").contains(&lab.container("plain").address.unwrap().to_string()));
-    // The other has itself, and nobody has it.
+    // Without a network, the container has only loopback, and no address or DNS name.
     assert_eq!(lab.container("shut").address, None);
     assert!(lab.dig("s1", "shut.internal").is_empty());
     assert_eq!(
@@ -84,7 +84,7 @@ fn host_networking_and_no_networking_work() {
         "1\nitself"
     );
     assert!(exec_script(&lab, "shut", "wget -T 1 -q -O - http://10.200.0.2/ || echo nobody").contains("nobody"));
-    // Both outlive the agent, and go without a trace.
+    // The host-network container survives an agent restart, and its port closes when it is removed.
     let pid = lab.container("open").pid;
     let agent = lab.roost_process("s2", "agent").unwrap();
     agent.signal(Signal::SIGKILL);
@@ -117,7 +117,7 @@ fn host_names_aliases_and_dns_settings_apply() {
     for line in [format!("{address}\tdb.example.org db"), format!("{server}\tup"), "10.9.9.9\told".to_owned()] {
         assert!(hosts.lines().any(|known| known == line), "{line}: {hosts}");
     }
-    // A name is one's own: neither may an alias take it, nor the other way round.
+    // An alias cannot take a container's name, and a container cannot take an alias.
     let alias = |alias: &str| template("sleep 600", &json!({}), &json!({"naming": {"aliases": [alias]}}));
     assert!(create_rejected(&lab, "x", &alias("db")).contains("cannot be an alias"));
     assert!(create_rejected(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("whose alias it is"));
@@ -142,14 +142,14 @@ fn readiness_and_liveness_probes_have_their_effects() {
     }
     eventually(TIMEOUT, "two are", || lab.dig("s3", "web.internal").len() == 2 && lab.job("web").healthy == 2);
     assert_eq!(lab.curl("http://10.200.0.3:8080/").assert_code(0).stdout, "tiny\n");
-    // One is busy for a while: it is left alone, in every sense.
+    // A failing readiness probe removes the instance from DNS but does not restart it.
     let before = lab.job("web").instances;
     exec_script(&lab, "web/1", "rm /tmp/ready");
     eventually(TIMEOUT, "one is busy", || lab.dig("s2", "web.internal").len() == 1);
     eventually(TIMEOUT, "it says so", || lab.container("web/1").state == InstanceState::NotReady);
     let after = lab.job("web").instances;
     assert!(before.iter().zip(&after).all(|(before, after)| (before.id, before.pid) == (after.id, after.pid)));
-    // One is dead: the same instance is started again where it is.
+    // A failing liveness probe restarts the same instance in place.
     let dead = lab.container("web/2");
     exec_script(&lab, "web/2", "rm /tmp/alive");
     eventually(TIMEOUT, "it is started again", || {
@@ -167,13 +167,13 @@ fn placement_uses_reservations_and_limits_still_apply() {
     let add = |name: &str, flags: &[&str]| {
         lab.roost(&[&["addjob", "tiny", "6", "--name", name], flags, &["--", "/bin/sleep", "600"]].concat())
     };
-    // By its limit alone, each server takes one.
+    // Without a reservation the limit is used for placement, so each server fits only one instance.
     let refused = add("large", &["--memory", &limit]).assert_code(6);
     assert!(refused.stderr.contains("not enough memory"), "{refused}");
     add("large", &["--memory", &limit, "--memory-reservation", "16M"]).assert_code(0);
     assert!(["s1", "s2", "s3"].iter().all(|server| lab.instances_on("large", server).len() == 2));
     lab.ok(&["deljob", "large"]);
-    // And what is reserved is no more than a promise to the planner.
+    // The reservation only affects placement. The limit decides when a process is killed.
     add("small", &["--memory", "16M", "--memory-reservation", "4M"]).assert_code(0);
     greedy("small/1").assert_code(137);
     add("fed", &["--memory", "128M", "--memory-reservation", "4M"]).assert_code(0);
@@ -183,7 +183,7 @@ fn placement_uses_reservations_and_limits_still_apply() {
 #[test]
 fn a_job_runs_to_completion_and_does_nothing_twice() {
     let lab = Lab::with_tiny(3);
-    // With a pause, since the command that tells it would be ended with it.
+    // The script pauses before it exits, because its exit would kill the `exec` that creates `/tmp/done`.
     let work = "echo begun; while test ! -e /tmp/done; do sleep 0.1; done; sleep 0.5; echo worked";
     let add = ["addjob", "tiny", "6", "--name", "sum", "--strategy", "spread", "--restart", "on-failure"];
     lab.ok(&[&add[..], &["--", "/bin/sh", "-c", work]].concat());
@@ -194,10 +194,10 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
     eventually(TIMEOUT, "two have done their work", || lab.job("sum").completed == 2);
     let logs = lab.ok(&["logs", &format!("sum/{}", third[0])]).stdout;
     assert_eq!(logs, "begun\nworked\n", "it is not started again, and its logs are there");
-    // Of a server that is lost, only what was not done is done elsewhere.
+    // When a server is lost, only its uncompleted slots are started elsewhere.
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     eventually(TIMEOUT, "four go on", || {
-        // In this order: while the server is not yet known to be lost, its instances count as running.
+        // Read the instances on s2 first. Until the server is declared lost, its instances count as running.
         let left = lab.instances_on("sum", "s2");
         let job = lab.job("sum");
         left.iter().all(|one| one.slot == second[0]) && (job.running, job.completed) == (4, 2)
@@ -213,7 +213,7 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
 #[test]
 fn an_upgrade_waits_until_new_instances_are_ready() {
     let lab = Lab::with_tiny(3);
-    // Whoever asks an instance before it is ready gets the wrong answer.
+    // An instance returns the wrong page until it is ready.
     let serve = |word: &str| {
         let warm = format!("echo early > /www/index.html; httpd -f -p 80 -h /www & sleep 2; echo {word} > /www/index.html");
         format!("trap 'exit 0' TERM; {warm}; touch /tmp/ready; while :; do sleep 0.1; done")
@@ -272,7 +272,7 @@ fn the_containers_of_a_pod_start_in_order() {
     eventually(TIMEOUT, "each says so", || says("container main comes after migrate, which has not done its work yet"));
     exec_script(&lab, "db", "echo now > /www/go");
     eventually(TIMEOUT, "one waits for its neighbour", || says("container side comes after main, which is not healthy yet"));
-    // Whoever is the agent when it is healthy lets the other begin.
+    // Restart the agent. The new agent must start `side` once `main` is healthy.
     let agent = lab.roost_process("s2", "agent").unwrap();
     agent.signal(Signal::SIGKILL);
     eventually(TIMEOUT, "another agent", || lab.roost_process("s2", "agent").is_some_and(|new| new.pid != agent.pid));
@@ -282,7 +282,7 @@ fn the_containers_of_a_pod_start_in_order() {
     }
     eventually(TIMEOUT, "all serve", || lab.job("web").healthy == 3 && lab.dig("s2", "web.internal").len() == 3);
     eventually(TIMEOUT, "neighbours reach each other", || instances.iter().all(|one| logged(one, "side") == "tiny\n"));
-    // What cannot be is said before anything is made.
+    // Invalid templates are rejected before anything is created.
     let mut wrong = template("sleep 600", &json!({"init_container": true}), &json!({}));
     assert!(create_rejected(&lab, "x", &wrong).contains("put init containers behind it"));
     wrong["containers"] = json!([container("main", SERVE, &json!({})), container("early", "true", &up),]);

@@ -1,20 +1,20 @@
-//! Terminals and standard input: `exec -it`, `run -it`, `attach`, from any server, and what becomes of them when something breaks.
+//! Tests terminals and standard input with `exec -it`, `run -it` and `attach`, from any server and under faults.
 
 use api::view::InstanceState;
 use lab::{Background, Lab, Output, Terminal, TestCommand, Window, eventually};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// A window that is no program's default.
+/// A window size that no program uses as its default.
 const SIZE: Window = Window { columns: 91, rows: 27 };
-/// The keys that detach.
+/// The default detach key sequence, Ctrl-P Ctrl-Q.
 const DETACH: &str = "\u{10}\u{11}";
 const CTRL_C: &str = "\u{3}";
 const CTRL_D: &str = "\u{4}";
 
-/// A command typed on the machine to a server's own socket.
+/// Builds a command that runs on the host and connects to the API socket of `server`.
 fn command_via(lab: &Lab, server: &str, args: &[&str]) -> TestCommand {
     lab.command(args).env("ROOST_SOCKET", &lab.socket(server).display().to_string())
 }
@@ -23,24 +23,24 @@ fn at_terminal(lab: &Lab, server: &str, args: &[&str]) -> Terminal {
     command_via(lab, server, args).on_terminal(SIZE)
 }
 
-/// A container `c1` on s2 whose program only waits.
+/// Starts two servers and an idle container `c1` on s2.
 fn lab_with_idle_container() -> Lab {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "s2:c1", "tiny", "--", "/bin/sleep", "600"]);
     lab
 }
 
-/// A shell whose prompt cannot be anything else.
+/// The arguments for a shell with an unmistakable prompt.
 const SHELL: [&str; 4] = ["-e", "PS1=here> ", "--", "/bin/sh"];
 
-/// A container on s2 with a terminal of its own and a shell in it, detached.
+/// Starts a detached container on s2 that runs a shell on its own terminal.
 fn run_shell(lab: &Lab, name: &str) {
     let target = format!("s2:{name}");
     lab.ok(&[&["run", "-dit", "--stop-timeout", "300ms", &target, "tiny"], &SHELL[..]].concat());
 }
 
-/// Waits until the shell asks for the next line: what is typed earlier may be anybody's. It asks the terminal for its
-/// cursor, too, and has the rest of the screen erased.
+/// Waits for the shell's prompt, because earlier input could go to another program. Ignores the escape sequences after the
+/// prompt, which query the cursor position and erase the rest of the screen.
 #[track_caller]
 fn wait_for_prompt(terminal: &Terminal) {
     const PROMPT_SUFFIXES: [&str; 2] = ["\u{1b}[6n", "\u{1b}[J"];
@@ -55,14 +55,14 @@ fn wait_for_prompt(terminal: &Terminal) {
     eventually(TIMEOUT, &format!("a prompt: {}", terminal.screen()), asks);
 }
 
-/// Types a line once the shell asks for it.
+/// Waits for the prompt and then types a line.
 #[track_caller]
 fn type_line(terminal: &mut Terminal, text: &str) {
     wait_for_prompt(terminal);
     terminal.send_keys(&format!("{text}\n"));
 }
 
-/// The program that runs in front gets Ctrl-C, and the client here does not.
+/// Checks that Ctrl-C reaches the foreground program in the container instead of the local client.
 #[track_caller]
 fn interrupt(terminal: &mut Terminal) {
     type_line(terminal, "trap 'echo inter''rupted' INT; echo go''ing; sleep 600");
@@ -85,7 +85,7 @@ fn exec_with_a_terminal_behaves_like_a_local_shell() {
     terminal.wait_for("/dev/pts/");
     terminal.wait_for("27 91");
     terminal.resize(Window { columns: 120, rows: 40 });
-    // The new size has to get there before it can be asked for.
+    // Retry, because the new size takes a moment to reach the container.
     eventually(TIMEOUT, "the new size", || {
         terminal.send_keys("stty size\n");
         std::thread::sleep(Duration::from_millis(100));
@@ -138,7 +138,7 @@ fn piped_input_goes_through_exec_and_run_byte_by_byte() {
         assert_eq!((out.stdout, out.stderr.as_str()), (sum(&all), "err\n"));
         assert!(!lab.containers().iter().any(|container| container.name == "p1"), "removed");
     }
-    // The very first bytes, and much of them, from a program that waits for nothing.
+    // No output is lost from a program that prints a lot immediately after it starts.
     let out = lab.command(&["run", "--rm", "p2", "tiny", "--", "/bin/seq", "1", "300000"]).run().assert_code(0);
     let expected: String = (1..=300_000).map(|n| format!("{n}\n")).collect();
     assert!(out.stdout == expected && out.stderr.is_empty(), "{} of {} bytes", out.stdout.len(), expected.len());
@@ -153,7 +153,7 @@ fn without_i_nothing_is_read_and_with_it_input_stays_open() {
     assert_eq!(out.stdout, "");
     lab.ok(&["run", "-di", "--stop-timeout", "300ms", "c2", "tiny", "--", "/bin/cat"]);
     for word in ["one", "two"] {
-        // Its input ends, and the container's does not.
+        // The client's input ends, but the container's standard input stays open.
         let mut attached = lab.command(&["attach", "c2"]).stdin(format!("{word}\n")).start();
         eventually(TIMEOUT, word, || attached.stdout() == format!("{word}\n"));
         assert!(attached.is_running() && is_running(&lab, "c2"));
@@ -166,7 +166,7 @@ fn without_i_nothing_is_read_and_with_it_input_stays_open() {
     });
     assert!(!watching.stdout().contains("not sent"));
     lab.ok(&["stop", "c2"]);
-    // The first process of a container does not end by a signal that it does not handle, so it was killed in the end.
+    // PID 1 ignores SIGTERM without a handler, so it was killed after the grace period.
     assert_eq!(watching.wait(TIMEOUT).code, 137);
 }
 
@@ -184,7 +184,7 @@ fn run_with_a_terminal() {
     terminal.send_keys(CTRL_D);
     terminal.wait(0);
     assert!(lab.containers().is_empty(), "removed when it ended");
-    // Its window has the right size before its first instruction, and what ends at once is seen all the same.
+    // The window size is set before the program starts, and the output of a program that exits at once is still shown.
     assert!(run(&["c2", "tiny", "--", "/bin/sh", "-c", "stty size; exit 9"]).wait(9).contains("27 91"));
     assert!(run(&["c3", "tiny", "--", "/bin/nothing"]).wait(127).contains("does not exist in the container"));
     eventually(TIMEOUT, "what could not be started is removed as well", || lab.containers().is_empty());
@@ -203,7 +203,7 @@ fn interactive_terminal_mode_is_rejected_without_a_tty() {
     no(&["run", "-it", "--rm", "c2", "tiny", "--", "/bin/sh"]);
     no(&["exec", "-it", "c1", "--", "/bin/sh"]);
     assert_eq!(lab.containers().len(), 1, "nothing was made");
-    // Scripts ask for one so that a program shows its colours, and type nothing.
+    // `-t` without `-i` is allowed: scripts use it to get coloured output and send no input.
     let shows = ["tiny", "--", "/bin/sh", "-c", "test -t 1 && echo colours"];
     assert_eq!(lab.ok(&[&["run", "-t", "--rm", "c2"], &shows[..]].concat()).stdout, "colours\r\n");
     assert_eq!(lab.ok(&[&["exec", "-t", "c1"], &shows[2..]].concat()).stdout, "colours\r\n");
@@ -228,7 +228,7 @@ fn attach_detach_and_reattach_work_across_servers() {
     let shown = terminal.wait(0);
     assert!(shown.contains("detached from s2:c1, which runs on"), "{shown}");
     assert!(is_running(&lab, "c1"));
-    // From the manager's server, from the container's own, and by a program instead of a person.
+    // Attach again from the container's own server, and from the manager's server with piped input.
     let mut again = at_terminal(&lab, "s2", &["attach", "c1"]);
     type_line(&mut again, "echo $x");
     again.wait_for("kept");
@@ -239,7 +239,7 @@ fn attach_detach_and_reattach_work_across_servers() {
     type_line(&mut again, "exit 5");
     again.wait(5);
     assert_eq!(piped.wait(TIMEOUT).code, 5);
-    // The log has its lines as ever.
+    // The terminal's output is still logged line by line.
     let log = lab.ok(&["logs", "c1"]).stdout;
     assert!(log.lines().any(|line| line == "kept"), "{log}");
     lab.fails(&["attach", "c1"], 4);
@@ -266,7 +266,7 @@ fn without_a_terminal_ctrl_c_detaches_attach_and_stops_run() {
     for args in [&["attach", "c1"][..], &["run", "-i", "c2", "tiny", "--", "/bin/cat"]] {
         let mut terminal = lab.command(args).on_terminal(SIZE);
         terminal.send_keys("a word\n");
-        // Once by the terminal itself, once by the program.
+        // The word appears twice: echoed by the terminal and printed by the program.
         eventually(TIMEOUT, "the word comes back", || terminal.screen().matches("a word").count() == 2);
         assert!(!terminal.is_raw());
         terminal.send_keys(CTRL_C);
@@ -274,7 +274,7 @@ fn without_a_terminal_ctrl_c_detaches_attach_and_stops_run() {
         assert_eq!(shown.contains("no longer watching c1") && shown.contains("which runs on"), args[0] == "attach", "{shown}");
     }
     assert!(is_running(&lab, "c1"));
-    // `cat` handles no signal, and as the first process of a container it would not even hear one.
+    // `cat` handles no signal and, as PID 1, would ignore SIGINT. It must still exit with 130.
     assert_eq!(lab.container("c2").exit_code, Some(130));
 }
 
@@ -306,7 +306,7 @@ fn killing_the_agent_breaks_the_connection_but_not_the_program() {
     }
 }
 
-/// Private memory of each shim of a server, in KiB.
+/// Returns the private memory of each shim on a server, in KiB.
 fn shim_memory(lab: &Lab, server: &str) -> Vec<u64> {
     let all = lab.processes(server).into_iter().filter(|process| process.is_roost("shim"));
     let rollups = all.filter_map(|process| std::fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid)).ok());
@@ -329,19 +329,19 @@ fn a_client_that_does_not_read_holds_nothing_up_and_costs_the_shim_little() {
         let last = format!("that was {count}\n");
         eventually(TIMEOUT, "the log has all of it", || lab.ok(&["logs", "--tail", "1", "c1"]).stdout == last);
     };
-    // Once it is connected it hears what others ask for.
+    // Once attached, this client receives the output that other clients trigger.
     eventually(TIMEOUT, "attached", || {
         send(3);
         stuck.screen().contains("that was 3")
     });
     stuck.signal(Signal::SIGSTOP);
     let began = base::env::instant();
-    // More than all buffers on the way can hold.
+    // Produce more output than all buffers between the program and the client can hold.
     send(40_000_000);
     eprintln!("40 MB beside a client that does not read: {:?}", began.elapsed());
     let private = shim_memory(&lab, "s2");
     eprintln!("private memory of shims: {private:?} KiB");
-    // A build without optimisation has larger code that is private as well.
+    // An unoptimised build has more code, which also counts as private memory.
     assert!(private.len() == 1 && private[0] < if cfg!(debug_assertions) { 4096 } else { 2048 }, "{private:?}");
     stuck.signal(Signal::SIGCONT);
     stuck.wait_for("bytes of output are left out here");
@@ -364,9 +364,9 @@ fn logs_that_are_followed_end_when_the_program_has_ended_for_good() {
     assert!(following.is_running());
     lab.release("c1", "/go");
     ended(following, "last");
-    // One that has ended already is shown and done.
+    // For a container that has already exited, `logs -f` prints the log and exits.
     ended(follow("c1"), "last");
-    // Stopped by a person.
+    // `logs -f` also ends when the user stops the container.
     lab.ok(&[
         "run",
         "-d",
@@ -385,7 +385,7 @@ fn logs_that_are_followed_end_when_the_program_has_ended_for_good() {
     eventually(TIMEOUT, "the first line", || following.stdout() == "up\n");
     lab.ok(&["stop", "c2"]);
     ended(following, "up");
-    // Restarted by its policy: it goes on, until the policy says no more.
+    // `logs -f` continues across restarts until the restart policy stops restarting the container.
     let script = "echo run >> /runs; n=$(wc -l < /runs); echo run $n; sleep 0.3; [ $n -ge 3 ]";
     lab.ok(&["run", "-d", "--restart", "on-failure", "s2:c3", "tiny", "--", "/bin/sh", "-c", script]);
     let out = ended(follow("c3"), "run 3");

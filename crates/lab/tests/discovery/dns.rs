@@ -1,4 +1,5 @@
-//! Names: what answers is there, what is there answers, and everything else is asked of others. And where instances are put.
+//! Tests the cluster's DNS and instance placement. DNS must return exactly the ready instances and forward all other names
+//! upstream.
 
 use api::view::JobView;
 use lab::{Client, Lab, OUTSIDE, Requests, eventually};
@@ -10,11 +11,11 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a connection to a neighbour may take.
+/// The timeout for connecting to an instance.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Ends at once when told to.
+/// The arguments for a web server that exits immediately on SIGTERM.
 const HTTPD: [&str; 4] = ["--", "/bin/sh", "-c", "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait"];
 
 fn addresses(job: &JobView) -> BTreeSet<Ipv4Addr> {
@@ -41,10 +42,10 @@ fn every_name_is_answered_on_every_server() {
         }
     }
     check_reverse_lookups(&lab, &job, alone);
-    // In turn: the first answer is not always the same.
+    // The addresses are returned in round-robin order.
     let firsts: BTreeSet<_> = (0..20).filter_map(|_| lab.dig("s1", "web.internal").first().copied()).collect();
     assert_eq!(firsts.len(), 3, "{firsts:?}");
-    // From inside of a container as well, by its own resolver.
+    // The name also resolves inside a container, through the container's resolver.
     let out = lab.ok(&["exec", "alone", "--", "/bin/nslookup", "web.internal"]);
     assert!(addresses(&job).iter().all(|address| out.stdout.contains(&address.to_string())), "{out}");
     lab.ok(&["rename", "alone", "other"]);
@@ -55,7 +56,7 @@ fn every_name_is_answered_on_every_server() {
     eventually(TIMEOUT, "no name of what is stopped", || lab.dig("s2", "other.internal").is_empty());
 }
 
-/// Asked once and waited for a second only, as programs do that write names into their logs.
+/// Checks reverse lookups with a single try and a one-second timeout, like programs that write host names to their logs.
 fn check_reverse_lookups(lab: &Lab, job: &JobView, alone: Ipv4Addr) {
     let back = |server: &str, address: Ipv4Addr| {
         let resolver = format!("@{}", lab.resolver(server));
@@ -69,7 +70,8 @@ fn check_reverse_lookups(lab: &Lab, job: &JobView, alone: Ipv4Addr) {
     }
     let unused = Ipv4Addr::from(u32::from(alone) | 0xff);
     eventually(TIMEOUT, "an address nobody has", || back("s1", unused).contains("status: NXDOMAIN"));
-    // Names without dots: the cluster's own, and one that no resolver out there is asked for as often as a client repeats itself.
+    // Check names without dots. A cluster name resolves, and an unknown one gets NXDOMAIN instead of being forwarded upstream on
+    // every retry.
     let out = lab.roost(&["exec", "alone", "--", "/bin/sh", "-c", "nslookup alone; nslookup nobody"]);
     assert!(out.stdout.contains(&alone.to_string()) && out.stdout.contains("NXDOMAIN"), "{out}");
 }
@@ -86,7 +88,7 @@ fn resolved_addresses_accept_connections_while_a_job_is_scaled() {
         if found.is_empty() {
             return Err("no address of a job that always runs".to_owned());
         }
-        // One at a time, for the answer is a second old otherwise when the machine is busy.
+        // Connect to only one address per lookup. Otherwise the answer could be a second old on a busy machine.
         let address = found[usize::try_from(number).unwrap_or(0) % found.len()];
         let asked = base::env::instant();
         let met = TcpStream::connect_timeout(&(address, 80).into(), CONNECT_TIMEOUT);
@@ -115,14 +117,15 @@ fn an_instance_has_no_name_before_it_is_healthy() {
     eventually(TIMEOUT, "its name", || lab.dig("s1", "late.internal").len() == 1);
 }
 
-/// Answers every question for an address with this one, as the resolver of a real network would, until told to stop.
+/// The address that the mock upstream resolver returns for every query.
 const UPSTREAM_ANSWER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 7);
 
 fn run_mock_resolver(socket: &UdpSocket, done: &AtomicBool) {
     let mut buffer = [0; 512];
     while !done.load(Ordering::Relaxed) {
         let Ok((count, from)) = socket.recv_from(&mut buffer) else { continue };
-        // The question, up to its type and class: a header with one answer, itself, and a record that points back to it.
+        // Build the reply: a header with one answer, the query up to its type and class, and an A record that points to the
+        // query's name.
         let name = buffer[12..count].iter().position(|byte| *byte == 0).unwrap();
         let mut reply = buffer[..12 + name + 5].to_vec();
         reply[2..12].copy_from_slice(&[0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0]);
@@ -137,7 +140,7 @@ fn external_names_are_forwarded_to_the_servers_resolver() {
     let lab = Lab::with_tiny(2);
     let file = lab.files().join("resolv.conf");
     std::fs::write(&file, "nameserver 10.200.0.254\n").unwrap();
-    // Only this server sees this file; its agent reads it when it begins.
+    // Only s1 sees this file. Its agent reads the file at start-up, so restart the agent.
     lab.exec_on("s1", &["mount", "--bind", &file.display().to_string(), "/etc/resolv.conf"]).run().assert_code(0);
     lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
     let socket = lab.netns(OUTSIDE).run(|| UdpSocket::bind("10.200.0.254:53").unwrap());
@@ -163,7 +166,7 @@ fn external_names_are_forwarded_to_the_servers_resolver() {
 fn without_an_upstream_external_names_get_no_false_answer() {
     let lab = Lab::with_tiny(1);
     let resolver = format!("@{}", lab.resolver("s1"));
-    // Nobody to ask is in a sandbox: that is said, and never an address made up or a name said not to be.
+    // A sandbox has no upstream resolver. The response must be an error, not an address or NXDOMAIN.
     let out = lab.exec_on("s1", &["dig", &resolver, "+time=5", "+tries=1", "example.org"]).run();
     assert!(!out.stdout.contains("NXDOMAIN") && !out.stdout.contains("ANSWER: 1"), "{out}");
     let out = lab.exec_on("s1", &["dig", &resolver, "nobody.internal"]).run().assert_code(0);
@@ -193,19 +196,19 @@ fn instances_are_placed_as_requested() {
     assert_eq!(packed.len(), 1, "{packed:?}");
     let resource = add("resource", "6", &[]);
     assert!(resource.len() >= 2, "{resource:?}");
-    // At most one on a server; the fourth waits and says why, and the others are there.
+    // With at most one instance per server, a fourth cannot be placed, and the error gives the reason.
     assert!(add("limited", "3", &["-r", "1"]).values().all(|count| *count == 1));
     let out = lab.fails(&["scalejob", "limited", "4"], 6);
     assert!(out.stderr.contains("1 per server") || out.stderr.contains("per server"), "{out}");
-    // Jobs of one group are together.
+    // Jobs in the same group are placed on the same server.
     let (first, second) = (add("db", "1", &["-g", "pair"]), add("cache", "2", &["-g", "pair"]));
     assert!(first.len() == 1 && second.keys().eq(first.keys()), "{first:?} {second:?}");
-    // Only where the label is.
+    // `--require` places instances only on servers with the label.
     lab.ok(&["server", "set", "s3", "disk=ssd"]);
     assert_eq!(add("labelled", "3", &["--require", "disk=ssd"]).into_keys().collect::<Vec<_>>(), ["s3"]);
     let out = lab.fails(&["addjob", "tiny", "1", "--name", "nowhere", "--require", "disk=tape", "--", "/bin/sleep", "600"], 6);
     assert!(out.stderr.contains("3 servers") && out.stderr.contains("disk"), "{out}");
-    // Never beside the other.
+    // `--avoid` never places instances next to the named job.
     let apart = add("apart", "2", &["--avoid", "labelled"]);
     assert!(!apart.contains_key("s3"), "{apart:?}");
     assert_eq!(add("on", "2", &["--on", "s2"]).into_keys().collect::<Vec<_>>(), ["s2"]);

@@ -1,15 +1,16 @@
-//! Flockport's own description of service discovery: each of its command lines in order, as it stands there, and what it says they do.
+//! Runs the command lines from Flockport's description of service discovery, verbatim and in order, and checks their documented
+//! effects.
 
 use lab::{Lab, OUTSIDE, eventually};
 use std::{net::Ipv4Addr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TEXT: &str = include_str!("seed/discovery.txt");
-/// "The endpoint will be added to server s1" at this address.
+/// The address at which Flockport's text adds the endpoint to server s1.
 const ENDPOINT: &str = "10.0.4.10";
 
-/// Three servers with the text's subnets, and its five containers, which serve a page at port 80.
+/// Starts three servers with the subnets from Flockport's text, and its five containers, each of which serves a page on port 80.
 fn cluster() -> Lab {
     let lab = Lab::with_tiny(3);
     for (server, subnet) in [("s1", "10.0.4.0/24"), ("s2", "10.0.5.0/24"), ("s3", "10.0.7.0/24")] {
@@ -23,7 +24,7 @@ fn cluster() -> Lab {
     lab
 }
 
-/// What everybody finds under the name, whichever server they are on.
+/// Waits until `name` resolves to exactly the expected addresses on every server.
 fn assert_resolves(lab: &Lab, name: &str, expected: &[&str]) {
     let expected: Vec<Ipv4Addr> = expected.iter().map(|address| address.parse().unwrap()).collect();
     for server in ["s1", "s2", "s3"] {
@@ -35,7 +36,7 @@ fn assert_resolves(lab: &Lab, name: &str, expected: &[&str]) {
     }
 }
 
-/// Asks the endpoint as a Consul is asked.
+/// Sends a GET request to the endpoint's Consul API and returns the body.
 fn consul_get(lab: &Lab, path: &str) -> String {
     lab.exec_on("s3", &["curl", "-sS", "--max-time", "5", &format!("http://{ENDPOINT}:8500{path}")]).run().assert_code(0).stdout
 }
@@ -49,7 +50,7 @@ fn every_flockport_command_line_works_as_documented() {
     assert_eq!(lines.len(), 13);
     for line in lines {
         let words: Vec<&str> = line.split(' ').collect();
-        // One stands at the end of a sentence, with its full stop.
+        // One command line ends a sentence and includes its full stop.
         let out = match line.strip_suffix('.') {
             Some(whole) => {
                 assert!(lab.fails(&words, 2).stderr.contains("leave out the full stop"));
@@ -98,7 +99,7 @@ fn services_follow_their_containers() {
     assert_resolves(&lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
     lab.ok(&["start", "c3"]);
     assert_resolves(&lab, "wordpress.consul", &all);
-    // What runs in a container finds it as well, and nobody outside does.
+    // The name also resolves inside containers, but not from outside the cluster.
     let page = lab.ok(&["exec", "c2", "wget", "-qO-", "http://wordpress.consul/"]).stdout;
     assert!(page.starts_with('c'), "{page}");
     let outside =

@@ -1,4 +1,4 @@
-//! Names, services, endpoints and virtual addresses.
+//! Tests of service discovery: DNS names, services, endpoints and virtual addresses.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 

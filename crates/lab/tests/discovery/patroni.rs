@@ -1,4 +1,4 @@
-//! Debian's Patroni elects the primary of two PostgreSQL servers through an endpoint.
+//! Tests that Debian's Patroni elects the primary of two PostgreSQL servers through a discovery endpoint.
 
 use lab::{Background, Lab, TestCommand, command_line::words, eventually, unpack_debs};
 use std::{
@@ -21,7 +21,7 @@ const ENDPOINTS: [&str; 2] = ["10.0.4.10", "10.0.5.10"];
 /// Patroni with its PostgreSQL on one server. Its log is printed if the test fails.
 struct Member {
     patroni: Background,
-    /// Holds the data and the Unix socket, which the test reaches also while the server is cut off.
+    /// The directory with the data and the Unix socket. The test can reach the socket even while the server is partitioned.
     dir: PathBuf,
 }
 
@@ -47,7 +47,7 @@ impl Member {
         Self { patroni, dir }
     }
 
-    /// The result of a statement. None: it failed.
+    /// Runs an SQL statement and returns its output, or `None` if it failed.
     fn query(&self, sql: &str) -> Option<String> {
         let mut psql = Command::new("psql");
         psql.args(["-XqAtw", "-U", "postgres", "-c", sql, "-h"]).arg(&self.dir);
@@ -68,7 +68,7 @@ impl Drop for Member {
     }
 }
 
-/// The root of the unpacked packages, and the directory of PostgreSQL's programs.
+/// Unpacks Patroni and PostgreSQL. Returns the root of the unpacked tree and the directory of PostgreSQL's programs.
 fn packages() -> (PathBuf, String) {
     let mut apt = Command::new("apt-cache");
     apt.args(["depends", "--important", "postgresql"]);
@@ -78,7 +78,7 @@ fn packages() -> (PathBuf, String) {
     (root, format!("/usr/lib/postgresql/{version}/bin"))
 }
 
-/// Cuts off the leader's server, and heals the partition after the other member has taken over.
+/// Partitions the leader's server, and heals the partition after the other member has taken over.
 fn fail_over(leader_endpoint: &str) {
     let lab = &Lab::up(2);
     for line in ["setsubnet s1 10.0.4.0/24", "setsubnet s2 10.0.5.0/24"] {

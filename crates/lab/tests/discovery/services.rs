@@ -1,13 +1,13 @@
-//! Services that containers and jobs offer, and checks of them.
+//! Tests the services that containers and jobs register, and their health checks.
 
 use lab::{Lab, eventually};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The state of each line of a list, by name and container.
+/// Runs a list command and returns `name@container` and the state of each row.
 fn states(lab: &Lab, line: &str) -> Vec<(String, String)> {
     let words: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
     let rows: Vec<Value> = serde_json::from_str(&lab.ok(&words).stdout).unwrap();
@@ -51,7 +51,7 @@ fn a_service_passes_while_its_container_runs_and_is_healthy() {
 fn checks_support_status_body_headers_tls_and_commands() {
     let lab = Lab::with_tiny(1);
     let serve = "echo hello > /srv/index.html; echo /:a:b > /httpd.conf; exec httpd -f -p 8000 -h /srv -c /httpd.conf";
-    // In the server's network, where the machine's own openssl can listen for it.
+    // Use host networking, so that the host's `openssl` can serve the container's TLS port.
     lab.ok(&["run", "-d", "--name", "c1", "--network", "host", "tiny", "/bin/sh", "-c", serve]);
     let tls =
         "cd $0; openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout k -out c; exec openssl s_server -www -key k -cert c";

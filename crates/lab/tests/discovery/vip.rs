@@ -1,9 +1,9 @@
-//! Virtual addresses of jobs.
+//! Tests the virtual addresses of jobs.
 
 use lab::{Client, Lab, Requests};
 use std::{collections::BTreeMap, net::SocketAddr};
 
-/// Each instance serves a page with its name, and one that says who asks.
+/// A script that serves the instance's name at `/`, and its name and the client's address at `/cgi-bin/who`.
 const SERVE: &str = "hostname > /srv/index.html; mkdir /srv/cgi-bin; \
     printf '#!/bin/sh\\necho; echo $(hostname) $REMOTE_ADDR\\n' > /srv/cgi-bin/who; chmod +x /srv/cgi-bin/who; exec httpd -f -p 8080 -h /srv";
 
@@ -17,7 +17,7 @@ fn add_web_and_client(lab: &Lab, more: &[&str]) {
     lab.ok(&["run", "-d", "--name", "client", "--server", "s1", "tiny", "/bin/sleep", "600"]);
 }
 
-/// So many requests of the client's, by who answered.
+/// Fetches `url` `times` times from the container `client`, and counts how often each response occurred.
 fn count_responses(lab: &Lab, url: &str, times: u32) -> BTreeMap<String, u32> {
     let script = format!("for i in $(seq {times}); do wget -qO- {url} || echo nobody; done");
     let mut answers = BTreeMap::new();
@@ -35,13 +35,13 @@ fn one_address_balances_over_all_instances() {
     assert_eq!(lab.dig("s2", "web.internal"), ["10.0.0.1".parse::<std::net::Ipv4Addr>().unwrap()]);
     assert_eq!(lab.dig("s2", "tasks.web.internal").len(), 4);
     assert_eq!(count_responses(&lab, "http://web/", 40), all(10));
-    // Who is on another server sees who asks.
+    // Instances on another server see the client's real address.
     let client = lab.container("client").address.unwrap().to_string();
     let seen = count_responses(&lab, "http://web/cgi-bin/who", 4);
     for far in lab.instances_on("web", "s2") {
         assert!(seen.contains_key(&format!("{} [::ffff:{client}]", far.name.replace('/', "-"))), "{seen:?}");
     }
-    // An instance that is not well is left out within a moment, and nobody is led to it.
+    // An instance that is no longer ready is removed promptly and receives no more connections.
     lab.ok(&["scalejob", "web", "1"]);
     assert_eq!(count_responses(&lab, "http://10.0.0.1/", 10).len(), 1);
     lab.ok(&["scalejob", "web", "0"]);

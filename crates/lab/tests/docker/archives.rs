@@ -1,10 +1,10 @@
-//! What goes out as an archive and comes back, what a container changed, and who asks registries.
+//! Tests `export`, `import`, `save`, `load` and `diff`, and registry logins and mirrors.
 
 use crate::{shell, with_images};
 use lab::Lab;
 use std::fs;
 
-/// What a line says on standard output. It ends well.
+/// Runs a shell line that must succeed and returns its trimmed standard output.
 #[track_caller]
 fn ok(lab: &Lab, line: &str) -> String {
     shell(lab, line).run().assert_code(0).stdout.trim().to_owned()
@@ -92,7 +92,7 @@ fn registry_access_uses_logins_and_mirrors() {
     ok(&lab, &with(&format!("docker logout {here}")));
     shell(&lab, &with(&format!("docker pull {here}/team/web:1"))).run().assert_code(1);
 
-    // The registry inside stands for a mirror of docker's.
+    // The cluster's own registry stands in for a Docker Hub mirror.
     lab.ok(&["registry", "set", "--anonymous-pull", "true"]);
     lab.ok(&["registry", "add", "docker.io", "--mirror", "http://127.0.0.1:9", "--mirror", &format!("http://{here}")]);
     assert!(lab.ok(&["registry", "list"]).text().contains(&format!("http://127.0.0.1:9, http://{here}")));

@@ -1,10 +1,10 @@
-//! Flags of the commands beside `run`, each with what it changes.
+//! Tests the flags of Docker commands other than `run`.
 
 use crate::{SIZE, shell, with_images};
 use lab::eventually;
 use std::{fs, os::unix::fs::MetadataExt as _, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -88,7 +88,7 @@ fn behaviour_that_scripts_rely_on_matches_docker() {
     eventually(TIMEOUT, "it is killed", ended);
     std::thread::sleep(Duration::from_secs(1));
     assert!(ended(), "and stays down");
-    // A name is free again as soon as who had it has ended.
+    // The name of a `--rm` container can be reused as soon as the container has exited.
     ok("docker run -d --rm --name job stand-in sh -c 'sleep 1'");
     eventually(TIMEOUT, "it has ended", || !ok("docker ps -q").contains("job"));
     ok("docker run --rm --name job stand-in true");

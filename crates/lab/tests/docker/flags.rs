@@ -1,10 +1,10 @@
-//! Each flag has its effect, seen from inside.
+//! Tests the effect of each `docker run` flag, as seen from inside the container.
 
 use crate::{SIZE, run_script, shell, with_images};
 use lab::eventually;
 use std::{fs, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const QUOTA: &str = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null | cut -d \" \" -f 1";
@@ -50,11 +50,11 @@ fn flags_take_effect_inside_the_container() {
         ("--add-host up:host-gateway", "grep -c -w up /etc/hosts", "1"),
         ("--dns 9.9.9.9 --dns-search example.org --dns-option ndots:3", "cat /etc/resolv.conf", RESOLV_CONF),
         ("--cpuset-cpus 0", "grep Cpus_allowed_list /proc/self/status | cut -f 2", "0"),
-        // Of the period that all have, which is 100000.
+        // The quota is scaled to the period that all containers use, 100000.
         ("--cpu-period 50000 --cpu-quota 20000", QUOTA, "40000"),
         ("--network none", "ls /sys/class/net; ip route | wc -l", "lo\n0"),
     ] {
-        // An entrypoint of its own takes the place of the stand-in, and the program is its words.
+        // `--entrypoint` replaces the stand-in's entrypoint, so the command becomes its arguments.
         let out = shell(&lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run();
         let said = out.stdout.trim().replace("sh -c x", "-c x");
         if out.code != 0 || said != expected {
@@ -103,7 +103,7 @@ fn health_check_timing_flags_work() {
     let run = |name: &str, flags: &str| {
         shell(&lab, &format!("docker run -d --name {name} {flags} stand-in sh -c 'sleep 1; touch /ok; exec sleep 600'")).run()
     };
-    // Failures do not count at first, and the hour between two checks comes later.
+    // Failures do not count during the start period, and the one-hour interval applies only afterwards.
     let slow = "--health-interval 1h --health-retries 1 --health-start-period 1h --health-start-interval 100ms";
     run("slow", &format!("--health-cmd 'test -e /ok' {slow}")).assert_code(0);
     let out = run("stuck", "--health-cmd 'sleep 5' --health-interval 100ms --health-retries 1 --health-timeout 200ms");

@@ -1,4 +1,4 @@
-//! What flags come to in the kernel, seen from inside.
+//! Tests the kernel settings that flags result in, as seen from inside the container.
 
 use crate::{SIZE, run_script, shell, with_images};
 use lab::{Lab, eventually};
@@ -10,15 +10,15 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Control groups of the second kind lack some limits, which are refused there.
+/// Whether the host uses cgroups v2. Some limits do not exist there and are rejected.
 fn is_v2() -> bool {
     Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
 
-/// The disk that containers write to.
+/// Returns the block device that containers write to.
 fn disk(lab: &Lab) -> PathBuf {
     let device = fs::metadata(lab.server_dir("s1")).unwrap().dev();
     let known = fs::canonicalize(format!("/sys/dev/block/{}:{}", major(device), minor(device))).unwrap();
@@ -41,7 +41,7 @@ fn limits_reach_the_kernel() {
         let memory = "cat /sys/fs/cgroup/memory/memory.swappiness; head -n 1 /sys/fs/cgroup/memory/memory.oom_control";
         assert_eq!(run_script(&lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
     }
-    // By the name that the server has for its group, it finds that among all of the server's.
+    // With the host's cgroup namespace, the container finds its own cgroup in the host's tree by the host's path for it.
     let group = "own=$(grep -E \"pids|^0::\" /proc/self/cgroup | head -n 1 | sed \"s/.*://\"); echo ${own##*/}; \
                  cat /sys/fs/cgroup/pids$own/pids.max /sys/fs/cgroup$own/pids.max 2>/dev/null; true";
     assert_eq!(run_script(&lab, "--pids-limit 77", group), "77", "its own group is all it sees");
@@ -61,12 +61,13 @@ fn disk_io_is_throttled_and_device_rules_apply() {
     let free = took("");
     let held = took(&format!("--device-write-bps {}:1mb", disk.display()));
     assert!(held > Duration::from_millis(1800) && held > free, "3M at 1M a second took {held:?}, and {free:?} without a limit");
-    // The kernel may part each of them further.
+    // The kernel may split each write into several operations.
     let counted = took(&format!("--device-write-iops {}:60 --device-read-iops {0}:1000", disk.display()));
     assert!(counted > free, "60 writes a second took {counted:?}, and {free:?} without a limit");
     let no_disk = shell(&lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().assert_code(125).stderr;
     assert!(no_disk.contains("/dev/null is not a disk"), "{no_disk}");
-    // Only with some schedulers has anybody a weight on a disk. With the others that is said, and nothing runs as if it had one.
+    // Only some I/O schedulers support weights. With the others, the container must fail with an error instead of running without
+    // its weight.
     let weighed = shell(&lab, &format!("docker run --rm --blkio-weight-device {}:200 stand-in true", disk.display())).run();
     let scheduler = fs::read_to_string(Path::new("/sys/block").join(disk.file_name().unwrap()).join("queue/scheduler")).unwrap();
     if scheduler.contains("[bfq]") {
@@ -75,7 +76,7 @@ fn disk_io_is_throttled_and_device_rules_apply() {
         assert!(weighed.assert_code(125).stderr.contains("this server's kernel gives nobody a weight on its disks"));
     }
 
-    // Of no container, unless it asks for it.
+    // A container cannot open `/dev/fuse` unless a device rule allows it.
     let fuse = fs::metadata("/dev/fuse").unwrap().rdev();
     let (major, minor) = (major(fuse), minor(fuse));
     let open = format!("mknod /dev/mine c {major} {minor} 2>/dev/null && : < /dev/mine && echo open || echo no");
@@ -83,7 +84,7 @@ fn disk_io_is_throttled_and_device_rules_apply() {
     assert_eq!(run_script(&lab, "", &open), "no");
 }
 
-/// A description as the tools of makers write them, of a card that is another device here.
+/// A CDI specification like those that GPU vendors' tools generate. `/dev/fuse` stands in for the card.
 const CDI_SPEC: &str = r#"
 cdiVersion: "0.5.0"
 kind: example.com/gpu

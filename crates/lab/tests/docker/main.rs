@@ -1,4 +1,5 @@
-//! Docker's lines: what stands in READMEs runs as it stands, and each flag has the effect that it has there, seen from inside.
+//! Tests Docker compatibility: command lines from READMEs run unchanged, and each flag has the same effect inside the container
+//! as in Docker.
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
@@ -13,10 +14,10 @@ mod volumes;
 use lab::{Lab, TestCommand, Window, binary};
 use std::{fs, process::Command};
 
-/// A window that is no program's default.
+/// A window size that no program uses as its default.
 const SIZE: Window = Window { columns: 91, rows: 27 };
 
-/// One server, whose images all are one small program under many names.
+/// Starts one server and tags a small stand-in image with each of `names`.
 fn with_images(names: &[&str]) -> Lab {
     let lab = Lab::with_tiny(1);
     let folder = lab.files().join("stand-in");
@@ -30,7 +31,7 @@ fn with_images(names: &[&str]) -> Lab {
     lab
 }
 
-/// A line as somebody types it in a shell where `docker` is Roost, in a folder with some files.
+/// Builds a shell command in which `docker` runs Roost. Its working directory is `here` in the lab's temporary directory.
 fn shell(lab: &Lab, line: &str) -> TestCommand {
     let here = lab.files().join("here");
     fs::create_dir_all(&here).unwrap();
@@ -39,7 +40,7 @@ fn shell(lab: &Lab, line: &str) -> TestCommand {
     TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string())
 }
 
-/// What a container says that was made with these flags and this program.
+/// Runs `script` in a new container with these flags and returns its trimmed output.
 #[track_caller]
 fn run_script(lab: &Lab, flags: &str, script: &str) -> String {
     shell(lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run().assert_code(0).stdout.trim().to_owned()

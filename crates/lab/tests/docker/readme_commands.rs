@@ -1,10 +1,10 @@
-//! Lines of READMEs.
+//! Runs the `docker` command lines from the READMEs of well-known images.
 
 use crate::{SIZE, shell, with_images};
 use lab::Lab;
 use std::{collections::BTreeSet, fs, time::Duration};
 
-/// No line takes longer, on a loaded machine.
+/// The timeout for one command line on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const LINES: &str = include_str!("readmes.txt");
 
@@ -12,7 +12,7 @@ fn lines() -> impl Iterator<Item = &'static str> {
     LINES.lines().filter(|line| line.starts_with("docker "))
 }
 
-/// Files and folders that the lines mount.
+/// Creates the files and directories that the command lines mount.
 fn create_mount_sources(lab: &Lab) {
     let here = lab.files().join("here");
     for folder in ["content", "conf", "own/data", "datadir", "mongo", "library", "vw-data", "data"] {
@@ -23,7 +23,7 @@ fn create_mount_sources(lab: &Lab) {
     names.iter().for_each(|name| fs::write(here.join(name), "x\n").unwrap());
 }
 
-/// The words of the lines that are images here, and programs and containers of the same names.
+/// Returns the words in the command lines that name an image. This also matches programs and containers of the same name.
 fn images() -> BTreeSet<&'static str> {
     let named = |word: &&str| NAMES.contains(&word.split(':').next().unwrap_or(word));
     lines().flat_map(|line| line.split(' ').filter(named)).collect()
@@ -86,7 +86,7 @@ fn odd_readme_lines_run_unchanged() {
     run(|number| number % 2 == 1);
 }
 
-/// Runs every line whose number is wanted, each on an empty server.
+/// Runs each line whose index `wanted` accepts. All containers are removed after each line.
 fn run(wanted: fn(usize) -> bool) {
     let images: Vec<&str> = images().into_iter().collect();
     let lab = with_images(&images);
@@ -106,7 +106,7 @@ fn run(wanted: fn(usize) -> bool) {
         let (code, said) = if at_terminal {
             let mut terminal = shell(&lab, line).on_terminal(SIZE);
             if line.ends_with("busybox") {
-                // Its program is a shell.
+                // This image runs a shell, which has to be exited.
                 terminal.wait_until_raw();
                 terminal.send_keys("exit\r");
             }

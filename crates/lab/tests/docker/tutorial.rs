@@ -1,19 +1,19 @@
-//! `docs/tutorial.md` is a recording: this types its lines at a terminal, and fails while the page shows something else than the screen does.
-//! To record it anew: `ROOST_WRITE_DOCS=1 cargo test -p lab --test docker tutorial`.
+//! Runs the commands of `docs/tutorial.md` on a terminal, and fails if the page differs from the screen. To update the page, run
+//! `ROOST_WRITE_DOCS=1 cargo test -p lab --test docker tutorial`.
 
 use crate::shell;
 use lab::{Lab, Terminal, Window};
 use std::{fs, path::Path};
 
 const PAGE: &str = "docs/tutorial.md";
-/// Lines that are typed in a container begin so.
+/// The prefix of the lines that are typed inside a container.
 const PROMPT: &str = "/ # ";
-/// Stands for the keys that end a command.
+/// The page's notation for pressing Ctrl-C.
 const INTERRUPT: &str = "^C";
-/// Wide enough for every list.
+/// A window that is wide enough for every table.
 const WINDOW: Window = Window { columns: 110, rows: 50 };
 
-/// One server that gets its images from a registry which stands for docker's: small programs under well-known names.
+/// Starts one server whose Docker Hub mirror is its own registry, filled with small stand-ins for well-known images.
 fn server() -> Lab {
     let lab = Lab::with_tiny(1);
     for (name, file) in [
@@ -36,14 +36,14 @@ fn server() -> Lab {
     lab
 }
 
-/// What the screen shows in the end, as text.
+/// Renders terminal output and returns the final screen as text.
 fn render_screen(output: &str) -> String {
     let mut screen = vt100::Parser::new(WINDOW.rows, WINDOW.columns, 0);
     screen.process(output.as_bytes());
     screen.screen().contents().lines().map(|line| line.trim_end().to_owned() + "\n").collect()
 }
 
-/// Runs a command, types what is typed into it, and gives what the screen shows.
+/// Runs a command on a terminal, types `keys` into it, and returns the final screen.
 fn play(lab: &Lab, line: &str, keys: &[&str]) -> String {
     let mut terminal = shell(lab, &line.replacen("roost", "docker", 1)).on_terminal(WINDOW);
     for (number, key) in keys.iter().enumerate() {
@@ -63,7 +63,7 @@ fn wait_for_prompt(terminal: &Terminal, times: usize) {
     lab::eventually(std::time::Duration::from_secs(30), "a prompt", || terminal.screen().matches(PROMPT).count() >= times);
 }
 
-/// The page with every block as the screen shows it now.
+/// Returns the page with the output of every console block recorded again.
 fn record_page(lab: &Lab, page: &str) -> String {
     let (mut out, mut lines) = (String::new(), page.lines().peekable());
     let mut inside = false;
@@ -80,12 +80,12 @@ fn record_page(lab: &Lab, page: &str) -> String {
     out
 }
 
-/// Without what differs from one time to the next: figures, digests, and the room they take.
+/// Removes what varies between runs: numbers, digests and column widths.
 fn normalise(page: &str) -> Vec<String> {
     let word = |word: &str| -> String {
         let word = word.split("sha256:").next().unwrap_or_default();
         let rest: String = word.chars().filter(|c| !c.is_ascii_digit() && *c != '.').collect();
-        // A figure with its unit, which may be another one next time.
+        // Drop a number together with its unit, because the unit may also vary.
         if rest.len() < word.len() && rest.len() <= 2 { String::new() } else { rest }
     };
     page.lines().map(|line| line.split_whitespace().map(word).collect::<Vec<_>>().join(" ")).collect()

@@ -1,4 +1,4 @@
-//! Named volumes, as docker's notes have them.
+//! Tests named volumes as Docker's documentation uses them.
 
 use crate::{shell, with_images};
 

@@ -1,12 +1,13 @@
-//! The table of differences that are right: `crates/lab/dockerfiles/README.md` has a row for each.
+//! Parses the table of accepted differences between Roost and buildah in `crates/lab/dockerfiles/README.md`.
 //!
-//! `| case | where | roost | buildah | why |`: cases separated by commas, or `all`; what the two make of it as the test prints it,
-//! or `…` for whatever it is. A row that nothing needs fails the test, like a difference that has no row.
+//! The columns are `| case | where | roost | buildah | why |`. The first is a comma-separated list of cases, or `all`. The
+//! `roost` and `buildah` columns hold each builder's value as the test prints it, with `…` as a wildcard. The test fails on a
+//! difference without a row, and also on a row that matches no difference.
 
 use crate::compare::Difference;
 use std::{collections::BTreeSet, path::Path};
 
-/// A row.
+/// One accepted difference and the reason for it.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     cases: Vec<String>,
@@ -16,13 +17,13 @@ struct Row {
     reason: String,
 }
 
-/// The rows, and which of them were needed.
+/// The accepted differences, and the indices of the rows that have matched so far.
 pub struct Table {
     rows: Vec<Row>,
     used: BTreeSet<usize>,
 }
 
-/// Whether a text is what a pattern says, in which one `…` stands for whatever it is.
+/// Returns whether `text` matches `pattern`, which may contain one `…` as a wildcard.
 pub fn matches(pattern: &str, text: &str) -> bool {
     match pattern.split_once('…') {
         Some((head, tail)) => text.len() >= head.len() + tail.len() && text.starts_with(head) && text.ends_with(tail),
@@ -35,7 +36,7 @@ fn parse_cell(text: &str) -> String {
 }
 
 impl Table {
-    /// Reads the table.
+    /// Reads the table from a Markdown file.
     pub fn read(file: &Path) -> Self {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         Self::parse(&text)
@@ -55,7 +56,7 @@ impl Table {
         Self { rows: lines.map(row).collect(), used: BTreeSet::new() }
     }
 
-    /// Why a difference is right, if it is.
+    /// Returns the reason why a difference is accepted, if a row matches it, and marks that row as used.
     pub fn find_reason(&mut self, case: &str, found: &Difference) -> Option<&str> {
         let fits = |row: &&Row| {
             row.cases.iter().any(|one| one == "all" || one == case)
@@ -68,7 +69,7 @@ impl Table {
         Some(&row.reason)
     }
 
-    /// Rows for differences that were not found.
+    /// Returns an error message for each row that matched no difference.
     pub fn unused_rows(&self) -> Vec<String> {
         let rows = self.rows.iter().enumerate().filter(|(number, _)| !self.used.contains(number));
         rows.map(|(_, row)| {

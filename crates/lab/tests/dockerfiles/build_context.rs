@@ -1,7 +1,7 @@
-//! Contexts: what lies in the repository, with modes and times that do not depend on how it was checked out, and beside it what
-//! cannot lie there.
+//! Creates build contexts from the repository's files and from generated files that Git cannot store. Modes and times do not
+//! depend on the checkout.
 //!
-//! Everything goes through an archive in memory: it holds all that a file can have, and is unpacked with all of it.
+//! All files pass through an in-memory tar archive, because it can hold and restore every file attribute.
 
 use flate2::{Compression, write::GzEncoder};
 use serde::Deserialize;
@@ -16,45 +16,45 @@ use std::{
 };
 use tar::{Builder, EntryType, Header};
 
-/// When everything was changed last that says nothing else: a second long ago.
+/// The default modification time, a fixed time in the past.
 const DEFAULT_MTIME: u64 = 1_000_000_000;
 
-/// A file of a context, or of an archive in one. What it is says the first of these that is there: `link`, `hard`, `folder`,
-/// `pipe`, `archive`, `copy`, `noise`, `sparse`, `text`.
+/// A file to generate in a context or in an archive. The first of these fields that is set decides its kind: `link`, `hard`,
+/// `folder`, `pipe`, `archive`, `copy`, `noise`, `sparse`, `text`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct FileSpec {
-    /// Its path in the context.
+    /// The path within the context.
     path: String,
-    /// Content.
+    /// The content of a regular file.
     text: String,
-    /// Target of a symbolic link.
+    /// Makes the file a symbolic link to this target.
     link: Option<String>,
-    /// Another name of this file.
+    /// Makes the file a hard link to this path.
     hard: Option<String>,
-    /// A folder.
+    /// Whether the file is a directory.
     folder: bool,
-    /// A named pipe.
+    /// Whether the file is a named pipe.
     pipe: bool,
-    /// An archive of these files; how it is compressed, its name says.
+    /// Makes the file a tar archive of these files. The extension of `path` selects the compression.
     archive: Option<Vec<FileSpec>>,
-    /// The content of this file of the machine.
+    /// Copies the content from this file on the host.
     copy: Option<String>,
-    /// So many bytes with no pattern, always the same.
+    /// Fills the file with this many reproducible pseudo-random bytes.
     noise: Option<usize>,
-    /// So many bytes, of which only `text`, at the beginning and at the end, is stored.
+    /// Makes the file a sparse file of this size, with `text` at its start and end.
     sparse: Option<u64>,
-    /// Permissions in octal digits; 644 when absent, of folders 755.
+    /// The permissions in octal. The default is 644, or 755 for directories.
     mode: Option<String>,
-    /// Numbers of owner and group.
+    /// The numeric user and group ids.
     owner: (u64, u64),
-    /// Seconds since 1970; long ago when absent.
+    /// The modification time in Unix seconds. The default is a fixed time in the past.
     mtime: Option<u64>,
-    /// Extended attributes: text, or `hex:` and digits.
+    /// The extended attributes. A value is text, or `hex:` followed by hexadecimal digits.
     xattrs: BTreeMap<String, String>,
 }
 
-/// Bytes of a generator that always begins in the same way (xorshift), four at a time.
+/// Returns `size` bytes from an xorshift generator with a fixed seed.
 fn noise(size: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_u32;
     let next = || {
@@ -67,7 +67,7 @@ fn noise(size: usize) -> Vec<u8> {
 }
 
 impl FileSpec {
-    /// A file of the repository: whether it can be run is all that counts of its mode.
+    /// Reads a file from the repository. Only the executable bit of its mode is kept.
     fn from_repository(path: String, file: &Path) -> (Self, Vec<u8>) {
         let data = fs::read(file).unwrap();
         let run = fs::metadata(file).unwrap().permissions().mode() & 0o100 != 0;
@@ -93,7 +93,7 @@ impl FileSpec {
         }
     }
 
-    /// Puts it into an archive.
+    /// Appends this file to an archive.
     fn append(&self, tar: &mut Builder<Vec<u8>>, data: &[u8]) {
         let kind = self.kind();
         let records: Vec<(String, Vec<u8>)> =
@@ -119,7 +119,7 @@ impl FileSpec {
     }
 }
 
-/// Also under a name that climbs out, which the library does not write.
+/// Appends an entry, even if its path contains `..`, which the tar library rejects.
 fn append_data(tar: &mut Builder<Vec<u8>>, header: &mut Header, (path, data): (&str, &[u8])) {
     if !path.split('/').any(|part| part == "..") {
         return tar.append_data(header, path, data).unwrap();
@@ -142,7 +142,7 @@ fn archive(files: &[FileSpec]) -> Vec<u8> {
     tar.into_inner().unwrap()
 }
 
-/// The bytes as the file's name says.
+/// Compresses the bytes according to the extension of `path`.
 fn compress(path: &str, bytes: Vec<u8>) -> Vec<u8> {
     match path.rsplit('.').next() {
         Some("gz" | "tgz") => {
@@ -157,7 +157,7 @@ fn compress(path: &str, bytes: Vec<u8>) -> Vec<u8> {
     }
 }
 
-/// What a program makes of standard input.
+/// Pipes the bytes through a compression program and returns its output.
 fn filter(program: &str, bytes: Vec<u8>) -> Vec<u8> {
     let mut command = Command::new(program);
     let spawned = command.arg("--stdout").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
@@ -170,7 +170,7 @@ fn filter(program: &str, bytes: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// Makes files below a folder, or makes them anew.
+/// Creates or overwrites files below a directory.
 pub fn create_files(folder: &Path, files: &[FileSpec]) {
     let mut tar = Builder::new(Vec::new());
     let (sparse, whole): (Vec<&FileSpec>, Vec<&FileSpec>) = files.iter().partition(|file| file.sparse.is_some());
@@ -199,7 +199,7 @@ fn create_sparse(folder: &Path, made: &FileSpec) {
     file.set_times(FileTimes::new().set_modified(time)).unwrap();
 }
 
-/// Lays out a case's own folder as a context.
+/// Copies a case's directory, without `case.toml`, to the build context.
 pub fn copy_context(case: &Path, context: &Path) {
     let mut tar = Builder::new(Vec::new());
     append_dir(&mut tar, case, "");

@@ -1,4 +1,4 @@
-//! Where both build: a sandbox for ours, and for buildah a store below the sandbox's files.
+//! The two builders: a sandbox for Roost, and a store for buildah in the sandbox's temporary directory.
 
 use crate::{case::Case, image::Image};
 use lab::{Background, Lab, Output, RootFs, TestCommand, eventually};
@@ -10,36 +10,36 @@ use std::{
     time::Duration,
 };
 
-/// What buildah says when its copy of itself in memory could not be sealed, which happens to it now and then and has nothing to do
-/// with what it builds.
+/// The error that buildah prints when it fails to seal its in-memory copy of itself. This happens occasionally and is unrelated
+/// to the build.
 const MEMFD_BUSY_ERROR: &str = "sealing memfd copy: Device or resource busy";
-/// Builds that may end so before it is no chance any more.
+/// How often a build is retried after that error before it counts as a real failure.
 const MEMFD_BUSY_RETRIES: u32 = 4;
-/// Longer than any build takes on a loaded machine.
+/// A generous timeout for one build on a loaded machine.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer than a web server takes to start.
+/// A generous timeout for the web server to start.
 const WEB_START_TIMEOUT: Duration = Duration::from_secs(20);
-/// The image that most cases begin with, as both know it.
+/// The Dockerfile of the base image that most cases start from, in both builders.
 const BASE: &str = "FROM scratch\nADD root.tar /\nENV PATH=/bin BASE=base\nCMD [\"/bin/sh\"]\n";
 
-/// One way of calling either.
+/// The parameters of one build, for either builder.
 pub struct Request<'a> {
-    /// The case it is for: stage and secrets.
+    /// The case, which supplies the target stage and the secrets.
     pub case: &'a Case,
-    /// The context.
+    /// The directory of the build context.
     pub context: PathBuf,
-    /// The file in it.
+    /// The Dockerfile, relative to the context.
     pub file: &'a str,
-    /// Name of the image.
+    /// The name of the resulting image.
     pub name: &'a str,
-    /// Build arguments.
+    /// The build arguments, as `NAME=value`.
     pub args: &'a [String],
-    /// As if there were no cache.
+    /// Whether to build without the cache.
     pub no_cache: bool,
 }
 
 impl Request<'_> {
-    /// The words that both take.
+    /// Returns the command-line arguments that both builders accept.
     fn words(&self, builders: &Builders) -> Vec<String> {
         let mut words = vec!["-t".to_owned(), self.name.to_owned(), "-f".to_owned(), display(&self.context.join(self.file))];
         words.extend(self.args.iter().flat_map(|arg| ["--build-arg".to_owned(), arg.clone()]));
@@ -59,16 +59,16 @@ fn display(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Both builders, with the base image.
+/// Both builders, each with the base image.
 pub struct Builders {
     lab: Lab,
-    /// Address of the web server, on the machine itself: that is where the servers of a sandbox have the world.
+    /// The address of the web server. It runs on the host, which a sandbox's servers use for external access.
     web: String,
     _server: Background,
 }
 
 impl Builders {
-    /// A sandbox of one server, files on the web, and the base image on both sides.
+    /// Starts a one-server sandbox and the web server, and gives both builders the base image.
     pub fn new() -> Self {
         let lab = Lab::up(1);
         let (pages, base) = (lab.files().join("web"), lab.files().join("base"));
@@ -83,7 +83,7 @@ impl Builders {
         let server = TestCommand::new(command).start();
         eventually(WEB_START_TIMEOUT, "the web server answers", || TcpStream::connect(&web).is_ok());
         let builders = Self { lab, web, _server: server };
-        // What buildah mounts over is there, so that it leaves nothing in the cases that are not about that.
+        // Include buildah's mount points in the base image, so that it does not add them in unrelated cases.
         let root =
             RootFs::tiny().dir("run").dir("root").file("etc/hosts", "").file("etc/hostname", "").file("etc/resolv.conf", "");
         root.write(&base.join("root.tar"));
@@ -92,7 +92,7 @@ impl Builders {
         builders
     }
 
-    /// Makes the base image with buildah, and imports that very image.
+    /// Builds the base image with buildah and imports the same image into Roost.
     fn share_base_image(&self, folder: &Path) {
         let archive = self.lab.files().join("base.tar");
         self.buildah(&["build", "--format", "docker", "--identity-label=false", "--quiet", "-t", "base", &display(folder)])
@@ -101,14 +101,14 @@ impl Builders {
         self.lab.ok(&["image", "import", &display(&archive), "--name", "base"]);
     }
 
-    /// A folder for a case.
+    /// Creates a working directory for a case and returns its path.
     pub fn work_dir(&self, name: &str) -> PathBuf {
         let folder = self.lab.files().join(name);
         fs::create_dir_all(&folder).unwrap();
         folder
     }
 
-    /// A case's secrets, as files.
+    /// Writes a case's secrets to files and returns their directory.
     fn write_secrets(&self, case: &Case) -> PathBuf {
         let folder = self.work_dir(&format!("{}/secrets", case.name));
         for (id, secret) in &case.secrets {
@@ -120,7 +120,8 @@ impl Builders {
     fn buildah(&self, words: &[&str]) -> Output {
         let store = self.lab.files().join("buildah");
         let (root, runs) = (display(&store.join("root")), display(&store.join("run")));
-        // Directories of its cache mounts lie below its temporary ones: another run of the tests must not find them.
+        // buildah keeps cache mounts below its temporary directory. Use a private one, so that another test run does not find
+        // them.
         let temporary = store.join("tmp");
         fs::create_dir_all(&temporary).unwrap();
         let mut command = Command::new("buildah");
@@ -128,8 +129,8 @@ impl Builders {
         TestCommand::new(command).env("TMPDIR", &display(&temporary)).timeout(BUILD_TIMEOUT).run()
     }
 
-    /// `buildah build`. In Docker's format, since OCI's has no health checks, triggers and shells. In one layer, which takes
-    /// it a third of the time, unless the case is about layers or the cache.
+    /// Runs `buildah build`. It uses Docker's format, because OCI's has no health checks, `ONBUILD` triggers or shells. It builds
+    /// a single layer, which is three times faster, unless the case tests layers or the cache.
     pub fn build_with_buildah(&self, request: &Request<'_>) -> Output {
         let words = request.words(self);
         let layers = format!("--layers={}", request.case.layers || !request.case.then.is_empty());
@@ -150,21 +151,21 @@ impl Builders {
         tries.next().unwrap_or_else(|| self.buildah(&words))
     }
 
-    /// `roost build`.
+    /// Runs `roost build`.
     pub fn build_with_roost(&self, request: &Request<'_>) -> Output {
         let words = request.words(self);
         let words: Vec<&str> = ["build"].into_iter().chain(words.iter().map(String::as_str)).collect();
         self.lab.command(&words).timeout(BUILD_TIMEOUT).run()
     }
 
-    /// An image as buildah made it. Files below `folder` are overwritten.
+    /// Exports an image from buildah and reads it. Files below `folder` are overwritten.
     pub fn buildah_image(&self, name: &str, folder: &Path) -> Image {
         let folder = recreate_dir(folder, "theirs");
         self.buildah(&["push", "--quiet", "--disable-compression", name, &format!("dir:{}", folder.display())]).assert_code(0);
         Image::from_dir(&folder)
     }
 
-    /// An image as we made it.
+    /// Exports an image from Roost and reads it.
     pub fn roost_image(&self, name: &str, folder: &Path) -> Image {
         let folder = recreate_dir(folder, "ours");
         let archive = folder.join("image.tar");
@@ -172,7 +173,7 @@ impl Builders {
         Image::from_archive(&archive, &folder)
     }
 
-    /// The digest of an image of ours, if there is one of that name.
+    /// Returns the digest of Roost's image with this name, if it exists.
     pub fn digest(&self, name: &str) -> Option<String> {
         let images = self.lab.json(&["image", "list"]);
         let all = images.as_array().unwrap();
@@ -183,7 +184,7 @@ impl Builders {
 }
 
 impl Drop for Builders {
-    /// Where a build broke off, buildah leaves what it was made in mounted, and the lab's files could not go.
+    /// Removes buildah's working containers. An aborted build leaves them mounted, which would prevent deleting the lab's files.
     fn drop(&mut self) {
         drop(self.buildah(&["rm", "--all"]));
     }

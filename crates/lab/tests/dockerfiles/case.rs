@@ -1,4 +1,4 @@
-//! A case: a folder below `crates/lab/dockerfiles` with a Dockerfile, the context it is built from, and `case.toml`.
+//! Loads test cases. A case is a directory below `crates/lab/dockerfiles` with a Dockerfile, its build context and `case.toml`.
 
 use crate::build_context::FileSpec;
 use serde::Deserialize;
@@ -8,47 +8,47 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What `case.toml` says. All of it may be absent but the first.
+/// The contents of `case.toml`. Only `about` is required.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Case {
-    /// The folder's name.
+    /// The name of the case's directory.
     #[serde(skip)]
     pub name: String,
-    /// Where it is.
+    /// The path of the case's directory.
     #[serde(skip)]
     pub folder: PathBuf,
-    /// What it is about, in one sentence.
+    /// A one-sentence description of the case.
     pub about: String,
-    /// The file, relative to the folder.
+    /// The Dockerfile, relative to the case's directory.
     #[serde(default = "dockerfile")]
     pub file: String,
-    /// The same said in words that buildah knows, where it does not know those of `file`.
+    /// An equivalent Dockerfile for buildah, if buildah does not support the syntax of `file`.
     pub peer: Option<String>,
-    /// Stage to build.
+    /// The stage to build.
     pub target: Option<String>,
     /// Build arguments, `NAME=value`.
     #[serde(default)]
     pub args: Vec<String>,
-    /// Secrets: what is in them, by id.
+    /// The values of the build secrets, by id.
     #[serde(default)]
     pub secrets: BTreeMap<String, String>,
-    /// Files are fetched: `WEB` is an argument, the address of a web server with `page.txt`.
+    /// Whether the case downloads files. If so, the build argument `WEB` is the address of a web server that serves `page.txt`.
     #[serde(default)]
     pub web: bool,
-    /// It is about layers: buildah makes one for each instruction.
+    /// Whether the case tests layers. If so, buildah creates one layer for each instruction.
     #[serde(default)]
     pub layers: bool,
-    /// Images that are built first, by both.
+    /// Images that both builders build before the case.
     #[serde(default)]
     pub before: Vec<Prerequisite>,
-    /// Files of the context that cannot lie in a repository.
+    /// Context files that are generated because Git cannot store them.
     #[serde(default)]
     pub make: Vec<FileSpec>,
-    /// Builds after the first, in order.
+    /// Rebuilds that run after the first build, in order.
     #[serde(default)]
     pub then: Vec<Rebuild>,
-    /// When it must not be built.
+    /// The expected error, if the build must fail.
     pub refused: Option<ExpectedError>,
 }
 
@@ -56,50 +56,50 @@ fn dockerfile() -> String {
     "Dockerfile".to_owned()
 }
 
-/// An image built before the case itself, from the same context.
+/// An image that is built before the case itself, from the same context.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prerequisite {
     /// The image's name.
     pub name: String,
-    /// The file, relative to the folder.
+    /// The Dockerfile, relative to the case's directory.
     pub file: String,
 }
 
-/// The build once more, with something changed.
+/// A repeated build with changed inputs.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rebuild {
-    /// What is changed, in words.
+    /// A description of the change.
     pub what: String,
-    /// Build arguments from now on.
+    /// The build arguments for this and all later builds.
     pub args: Option<Vec<String>>,
-    /// Files that are made, or made anew.
+    /// Context files to create or overwrite.
     #[serde(default)]
     pub make: Vec<FileSpec>,
-    /// Builds without the cache.
+    /// Whether to build without the cache.
     #[serde(default)]
     pub no_cache: bool,
-    /// Files with random content that are as they were: what makes them was not done again.
+    /// Files with random content that must be unchanged, which shows that their step was cached.
     #[serde(default)]
     pub kept: Vec<String>,
-    /// Files with random content that are others now.
+    /// Files with random content that must have changed, which shows that their step ran again.
     #[serde(default)]
     pub fresh: Vec<String>,
 }
 
-/// How a case is refused by ours.
+/// The error that `roost build` must fail with.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedError {
     /// The exit code.
     pub code: i32,
-    /// The sentence, after `error: `; `…` is whatever it is.
+    /// The message after `error: `. `…` matches any text.
     pub says: String,
 }
 
 impl Case {
-    /// Every case, in the order of their names.
+    /// Loads all cases below a directory, sorted by name.
     pub fn all(folder: &Path) -> Vec<Self> {
         let mut folders: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         folders.retain(|path| path.is_dir());
@@ -116,7 +116,7 @@ impl Case {
         case
     }
 
-    /// Paths of the image whose content is random.
+    /// Returns the paths in the image whose content is random.
     pub fn random_paths(&self) -> BTreeSet<String> {
         self.then.iter().flat_map(|then| then.kept.iter().chain(&then.fresh).cloned()).collect()
     }

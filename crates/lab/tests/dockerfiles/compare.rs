@@ -1,4 +1,4 @@
-//! Two images, and in what they differ.
+//! Finds the differences between two images.
 
 use crate::{
     image::Image,
@@ -7,7 +7,7 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeSet, fmt};
 
-/// What of an image's `config` says how it is run. The rest is history, or of the builder.
+/// The keys of an image's `config` that affect how it runs. The other keys hold history or builder details.
 const CONFIG_KEYS: [&str; 13] = [
     "Cmd",
     "Entrypoint",
@@ -23,17 +23,17 @@ const CONFIG_KEYS: [&str; 13] = [
     "WorkingDir",
     "ArgsEscaped",
 ];
-/// What stands beside `config`.
+/// The top-level keys of the image configuration that are compared.
 const TOP_LEVEL_KEYS: [&str; 3] = ["architecture", "author", "os"];
 
-/// One difference.
+/// One difference between Roost's image and buildah's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// A path, or a path and what of it, or `config` and what of it.
+    /// The location of the difference: a path, a path and one of its attributes, or `config` and a key.
     pub location: String,
-    /// What it is in our image.
+    /// The value in Roost's image.
     pub roost: String,
-    /// What it is in buildah's.
+    /// The value in buildah's image.
     pub buildah: String,
 }
 
@@ -43,22 +43,22 @@ impl fmt::Display for Difference {
     }
 }
 
-/// How two images are compared.
+/// The options for comparing two images.
 pub struct CompareOptions<'a> {
-    /// Seconds since 1970 from which on a time is that of the build, and says no more than that.
+    /// The start of the test, in Unix seconds. All later modification times count as equal, because a build set them.
     pub since: i64,
     /// Paths whose content is random on purpose.
     pub random: &'a BTreeSet<String>,
 }
 
-/// In what the images differ, paths first, in order.
+/// Returns the differences between the images: first the paths in sorted order, then the configuration.
 pub fn compare(roost: &Image, buildah: &Image, terms: &CompareOptions<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     let paths: BTreeSet<&str> = roost.tree.paths().chain(buildah.tree.paths()).collect();
     for path in paths {
         let at = format!("/{path}");
         match (roost.tree.get(path), buildah.tree.get(path)) {
-            // What no layer speaks of has the properties every unpacker gives it.
+            // A directory that no layer lists has the default attributes that every unpacker gives it.
             (Some(ours), Some(theirs)) => {
                 compare_nodes(&mut found, &at, (ours, theirs), terms);
                 let names = |image: &Image| image.tree.hard_links(path).join(" ");
@@ -87,7 +87,7 @@ fn push_if_different(found: &mut Vec<Difference>, at: String, roost: String, bui
     found.extend(difference(at, roost, buildah));
 }
 
-/// What a path is, in a word or two.
+/// Describes a file's type in a few words.
 fn describe(node: Option<&Node>) -> String {
     match node.map(|node| &node.kind) {
         None => "nothing".to_owned(),
@@ -107,7 +107,7 @@ fn compare_nodes(found: &mut Vec<Difference>, at: &str, (ours, theirs): (&Node, 
         _ => describe(Some(node)),
     };
     push_if_different(found, at.to_owned(), content(ours), content(theirs));
-    // Nobody can set a symbolic link's.
+    // The mode of a symbolic link cannot be set, so it is ignored.
     let mode = |node: &Node| if matches!(node.kind, Kind::Link(_)) { String::new() } else { format!("{:o}", node.mode) };
     push_if_different(found, format!("{at} mode"), mode(ours), mode(theirs));
     let owner = |node: &Node| format!("{}:{}", node.owner.0, node.owner.1);
@@ -124,7 +124,8 @@ fn compare_nodes(found: &mut Vec<Difference>, at: &str, (ours, theirs): (&Node, 
     }
 }
 
-/// A value as text; "nothing" for what says nothing. In an object 0 and `null` are left out: Docker's durations.
+/// Formats a configuration value, with "nothing" for null, false and empty values. Object members that are 0 or `null` are
+/// dropped, because Docker writes unset durations that way.
 fn normalise(value: &Value) -> String {
     let said = match value {
         Value::Null | Value::Bool(false) => None,

@@ -1,4 +1,4 @@
-//! An image, read from what `buildah push` and `roost image export` write: its configuration, and the tree its layers make.
+//! Reads the output of `buildah push` and `roost image export` into an image configuration and a merged file tree.
 
 use crate::tree::{Tree, read_entries};
 use flate2::read::MultiGzDecoder;
@@ -9,12 +9,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// An image as it is compared.
+/// An image in the form that is compared.
 #[derive(Debug)]
 pub struct Image {
     /// The whole configuration, as JSON.
     pub config: Value,
-    /// Its files.
+    /// The files that result from applying all layers.
     pub tree: Tree,
 }
 
@@ -28,7 +28,7 @@ fn digest(descriptor: &Value) -> &str {
     digest.unwrap_or_else(|| panic!("no digest in {descriptor}"))
 }
 
-/// A layer's archive, whichever way it is compressed.
+/// Opens a layer archive, decompressing gzip or zstd if necessary.
 fn open_layer(file: &Path) -> Box<dyn Read> {
     let open = || BufReader::new(File::open(file).unwrap_or_else(|error| panic!("{}: {error}", file.display())));
     let mut head = [0; 4];
@@ -52,12 +52,12 @@ impl Image {
         Self { config, tree }
     }
 
-    /// From a folder as `buildah push … dir:` writes it.
+    /// Reads an image from a directory written by `buildah push … dir:`.
     pub fn from_dir(folder: &Path) -> Self {
         Self::read(&json(&folder.join("manifest.json")), |hex| folder.join(hex))
     }
 
-    /// From an archive of an OCI image layout, which is unpacked into a new folder.
+    /// Reads an image from an OCI layout archive, which it unpacks into the new directory `folder`.
     pub fn from_archive(archive: &Path, folder: &Path) -> Self {
         let file = File::open(archive).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
         tar::Archive::new(file).unpack(folder).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));

@@ -1,7 +1,7 @@
-//! Dockerfiles: each instruction and each trap, built by `roost build` and by Debian's `buildah`, and compared.
+//! Builds Dockerfiles for each instruction and edge case with both `roost build` and Debian's `buildah`, and compares the images.
 //!
-//! `crates/lab/dockerfiles` has a folder for each case, and says in what the two rightly differ. `ROOST_DOCKERFILES=copy-link,user`
-//! builds these cases only, and without `ROOST_LONG=1` it is one of three.
+//! `crates/lab/dockerfiles` has a directory for each case and lists the accepted differences. `ROOST_DOCKERFILES=copy-link,user`
+//! builds only these cases. Without `ROOST_LONG=1`, every third case is built.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -24,14 +24,13 @@ use std::{
     time::Duration,
 };
 
-/// At least so many Dockerfiles are built.
+/// The minimum number of cases that must exist.
 const MIN_CASES: usize = 40;
-/// One in so many is built each time.
+/// The short form builds one case out of this many.
 const SHORT_STRIDE: usize = 3;
-/// Milliseconds in a second.
 const MILLIS_PER_SECOND: u64 = 1000;
 
-/// One case, also when a helper panics: the others are built all the same.
+/// Runs one case. A panic becomes a reported problem, so that the other cases still run.
 fn report(builders: &Builders, case: &Case, since: i64) -> Report {
     catch_unwind(AssertUnwindSafe(|| run::run(builders, case, since))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map_or("it panicked", String::as_str);
@@ -39,7 +38,7 @@ fn report(builders: &Builders, case: &Case, since: i64) -> Report {
     })
 }
 
-/// Prints what came of a case; what of it is wrong.
+/// Prints a case's accepted differences, and returns its problems and unexpected differences.
 fn evaluate(case: &Case, report: &Report, table: &mut Table) -> Vec<String> {
     let mut wrong: Vec<String> = report.problems.iter().map(|problem| format!("{}: {problem}", case.name)).collect();
     println!("{}: {}", case.name, case.about);

@@ -1,4 +1,4 @@
-//! A case, built by both and compared.
+//! Builds one test case with both Roost and buildah, and compares the results.
 
 use crate::{
     accepted_differences::matches,
@@ -11,23 +11,23 @@ use crate::{
 use lab::Output;
 use std::{path::PathBuf, time::Duration};
 
-/// Folders of the builders' contexts.
+/// The names of the directories that hold each builder's context.
 const ROOST: &str = "roost";
 const BUILDAH: &str = "buildah";
 const BOTH: [&str; 2] = [ROOST, BUILDAH];
 
-/// What came of a case.
+/// The result of running one case.
 #[derive(Default)]
 pub struct Report {
-    /// In what the two differ.
+    /// The differences between Roost's image and buildah's.
     pub differences: Vec<Difference>,
-    /// What is wrong whatever buildah makes of it.
+    /// Failures of Roost's build that do not depend on buildah's result.
     pub problems: Vec<String>,
-    /// How long our second build without a change took.
+    /// The duration of Roost's rebuild with unchanged input.
     pub rebuild_time: Option<Duration>,
 }
 
-/// A case under way.
+/// The state of a case while it runs.
 struct CaseRun<'a> {
     builders: &'a Builders,
     case: &'a Case,
@@ -36,13 +36,13 @@ struct CaseRun<'a> {
     report: Report,
 }
 
-/// The images of both.
+/// The images that Roost and buildah built for the same case.
 struct ImagePair {
     roost: Image,
     buildah: Image,
 }
 
-/// Builds a case with both. `since` is when the first build of all began, in seconds since 1970.
+/// Builds a case with both builders. `since` is the start time of the test's first build, in Unix seconds.
 pub fn run(builders: &Builders, case: &Case, since: i64) -> Report {
     let dir = builders.work_dir(&case.name);
     let mut run = CaseRun { builders, case, since, dir, report: Report::default() };
@@ -55,12 +55,13 @@ pub fn run(builders: &Builders, case: &Case, since: i64) -> Report {
 }
 
 impl CaseRun<'_> {
-    /// A builder's own context: a bind mount that can be written to reaches into it with buildah.
+    /// Returns a builder's context directory. Each builder needs its own, because buildah lets a writable bind mount modify the
+    /// context.
     fn context(&self, builder: &str) -> PathBuf {
         self.builders.work_dir(&format!("{}/{builder}", self.case.name))
     }
 
-    /// Makes files in both contexts.
+    /// Creates files in both builders' contexts.
     fn create_files(&self, files: &[FileSpec]) {
         BOTH.iter().for_each(|builder| build_context::create_files(&self.context(builder), files));
     }
@@ -91,7 +92,7 @@ impl CaseRun<'_> {
         Request { case: self.case, context: self.context(builder), file, name, args, no_cache: false }
     }
 
-    /// Both at once: neither sees the other.
+    /// Runs both builders in parallel. They share no state.
     fn build_both(&self, ours: &Request<'_>, theirs: &Request<'_>) -> (Output, Output) {
         std::thread::scope(|scope| {
             let other = scope.spawn(|| self.builders.build_with_buildah(theirs));
@@ -155,7 +156,7 @@ impl CaseRun<'_> {
         ImagePair { roost: self.builders.roost_image(name, &self.dir), buildah: self.builders.buildah_image(name, &self.dir) }
     }
 
-    /// What was found in an earlier build of the case already, is said once.
+    /// Compares the images and records the differences, except those already found in an earlier build of this case.
     fn compare(&mut self, images: &ImagePair) {
         let terms = CompareOptions { since: self.since, random: &self.case.random_paths() };
         let found = compare(&images.roost, &images.buildah, &terms);
@@ -164,7 +165,7 @@ impl CaseRun<'_> {
         self.report.differences.extend(new);
     }
 
-    /// The same once more: everything comes from the cache, so that it is the same image to the last bit.
+    /// Rebuilds with unchanged input. Every step must come from the cache, so the image's digest must not change.
     fn check_cached_rebuild(&mut self) {
         let name = self.case.name.as_str();
         let before = self.builders.digest(name);
@@ -175,7 +176,7 @@ impl CaseRun<'_> {
         }
     }
 
-    /// What was made anew after a change, by both.
+    /// Checks which files each builder rebuilt after a change, and which it took from its cache.
     fn check_rebuilt_files(&mut self, then: &Rebuild, before: &ImagePair, after: &ImagePair) {
         let state = |path: &str, before: &Image, after: &Image| {
             let of = |image: &Image| image.tree.get(path.trim_start_matches('/')).map(|node| node.kind.clone());

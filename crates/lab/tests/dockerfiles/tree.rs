@@ -1,4 +1,4 @@
-//! What an image's layers make together: a tree of files, as a value.
+//! Merges an image's layers into an in-memory file tree that can be compared.
 
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -7,64 +7,63 @@ use std::{
 };
 use tar::EntryType;
 
-/// What a name begins with that removes the rest of the name from the layers below (OCI image specification, layer).
+/// The file name prefix of a whiteout, which deletes the named file from the lower layers (see the OCI image specification).
 const WHITEOUT: &str = ".wh.";
-/// The name that hides everything the layers below have in its folder.
+/// The file name of an opaque whiteout, which hides everything that lower layers have in its directory.
 const OPAQUE: &str = ".wh..wh..opq";
-/// What a pax record that holds an extended attribute begins with.
+/// The key prefix of pax records that hold extended attributes.
 const XATTR: &str = "SCHILY.xattr.";
 
-/// A file of any kind.
+/// The type, content and attributes of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// What it is.
     pub kind: Kind,
     /// Permission bits, with setuid, setgid and sticky.
     pub mode: u32,
-    /// Owner and group.
+    /// The numeric user and group ids.
     pub owner: (u64, u64),
-    /// Seconds since 1970; None for a folder that no layer speaks of.
+    /// The modification time in Unix seconds, or `None` for an implicit directory that has no entry in any layer.
     pub mtime: Option<i64>,
     /// Extended attributes.
     pub xattrs: BTreeMap<String, Vec<u8>>,
 }
 
-/// What a file is.
+/// The type of a file, with the data that is specific to that type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Content: its size, and its SHA-256.
+    /// A regular file, with its size and SHA-256 digest.
     File(u64, String),
-    /// A folder.
     Directory,
     /// A symbolic link, with its target.
     Link(String),
-    /// A device: `c` or `b`, major, minor.
+    /// A device node: `c` (character) or `b` (block), then the major and minor numbers.
     Device(char, u32, u32),
     /// A named pipe.
     Pipe,
 }
 
-/// What a layer says.
+/// One entry of a layer archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// There is this.
+    /// Creates or replaces the file at this path.
     Add(String, Node),
-    /// The first is another name of the second.
+    /// Makes the first path a hard link to the second.
     HardLink(String, String),
-    /// What the layers below have here is gone.
+    /// Deletes this path from the lower layers.
     Whiteout(String),
-    /// What the layers below have in this folder is gone.
+    /// Deletes the contents of this directory from the lower layers.
     Opaque(String),
 }
 
-/// Files by path, without a slash in front; the root is the empty path. Names of one file have one number.
+/// A file tree, keyed by paths without a leading slash. The root is the empty path. Hard links to one file share an index into
+/// `nodes`.
 #[derive(Debug, Default)]
 pub struct Tree {
     names: BTreeMap<String, usize>,
     nodes: Vec<Node>,
 }
 
-/// The folder a path is in; None for the root.
+/// Returns the parent directory of a path, or `None` for the root.
 fn parent(path: &str) -> Option<&str> {
     match path.rsplit_once('/') {
         Some((folder, _)) => Some(folder),
@@ -77,27 +76,27 @@ fn is_inside(path: &str, dir: &str) -> bool {
 }
 
 impl Tree {
-    /// What is at a path.
+    /// Returns the file at `path`.
     pub fn get(&self, path: &str) -> Option<&Node> {
         self.names.get(path).and_then(|number| self.nodes.get(*number))
     }
 
-    /// Paths, in order.
+    /// Returns all paths in sorted order.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.names.keys().map(String::as_str)
     }
 
-    /// Other names of the file at a path, in order.
+    /// Returns the other hard links to the file at `path`, in sorted order.
     pub fn hard_links(&self, path: &str) -> Vec<&str> {
         let number = self.names.get(path);
         let same = self.names.iter().filter(|(other, n)| Some(*n) == number && other.as_str() != path);
         same.map(|(other, _)| other.as_str()).collect()
     }
 
-    /// Lays a layer on top. What it takes away is taken from the layers below only, wherever in the layer that stands.
+    /// Applies a layer on top of the tree. Whiteouts affect only the lower layers, wherever they appear in the layer.
     ///
     /// # Errors
-    /// When it says what no tree can be: another name of what is not there, something in what is no folder.
+    /// Fails on a hard link to a missing file, or on an entry whose parent is not a directory.
     pub fn apply(&mut self, layer: &[Entry]) -> Result<(), String> {
         for entry in layer {
             match entry {
@@ -134,7 +133,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes sure of a folder that an entry is in, although no entry may speak of it.
+    /// Creates the parent directory of an entry if it is missing, because a layer need not list it.
     fn ensure_dir(&mut self, path: &str) -> Result<(), String> {
         match self.get(path) {
             Some(Node { kind: Kind::Directory, .. }) => Ok(()),
@@ -152,17 +151,17 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.escape_ascii().to_string())
 }
 
-/// A path of an archive without what means nothing: a leading `./`, slashes at its ends.
+/// Normalises an archive path by removing a leading `./` and any leading or trailing slashes.
 fn normalise_path(bytes: &[u8]) -> String {
     let path = text(bytes);
     let path = path.trim_start_matches("./").trim_matches('/');
     if path == "." { String::new() } else { path.to_owned() }
 }
 
-/// Reads a layer, which is a tar archive.
+/// Reads the entries of a layer's tar archive.
 ///
 /// # Errors
-/// When it is none, or has what this does not know.
+/// Fails if the archive is invalid or has an unsupported entry type.
 pub fn read_entries(layer: impl Read) -> io::Result<Vec<Entry>> {
     let mut archive = tar::Archive::new(layer);
     archive.entries()?.map(|entry| parse_entry(&mut entry?)).collect()
@@ -288,7 +287,7 @@ mod tests {
         let below = [add("a", file("1")), Entry::HardLink("b".to_owned(), "a".to_owned())];
         let both = tree(&[&below]);
         assert_eq!((both.hard_links("a"), both.hard_links("b")), (vec!["b"], vec!["a"]));
-        // A new file under one name does not change the other.
+        // Replacing one hard link with a new file does not change the other link.
         let one = tree(&[&below, &[add("a", file("2")), Entry::HardLink("c".to_owned(), "a".to_owned())]]);
         assert_eq!((one.hard_links("a"), one.hard_links("b"), one.get("b")), (vec!["c"], vec![], Some(&file("1"))));
         let lost = Tree::default().apply(&[Entry::HardLink("b".to_owned(), "a".to_owned())]);

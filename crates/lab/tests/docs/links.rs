@@ -1,4 +1,4 @@
-//! Relative links lead to a file, and to a heading in it if they name one.
+//! Checks that each relative link points to an existing file, and to an existing heading if it has an anchor.
 
 use crate::{LINKS_ONLY, PAGES, PROSE, read, source};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Runs the commands of the documents, page by page, and resolves their links. CONTRIBUTING.md explains the markers.
+//! Runs the commands on each documentation page and checks the pages' links. `CONTRIBUTING.md` explains the markers that control
+//! which commands run.
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
@@ -77,7 +78,7 @@ const PROSE: &[&str] = &[
     "docs/shared-storage.md",
 ];
 
-/// Only their links are checked here. The test `docker` replays the tutorial at a terminal.
+/// Pages for which only the links are checked here. The `docker` test program replays the tutorial on a terminal.
 const LINKS_ONLY: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/tutorial.md"];
 
 fn source(path: impl AsRef<Path>) -> PathBuf {

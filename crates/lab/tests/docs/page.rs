@@ -1,16 +1,16 @@
-//! Finds the commands in a page.
+//! Extracts the shell commands from a documentation page.
 
 use crate::{read, source};
 
-/// Languages of blocks that hold no commands.
+/// The languages of fenced blocks that contain data and no commands.
 const DATA_LANGUAGES: &[&str] = &["dockerfile", "json", "nft", "text", "toml", "yaml"];
 
-/// One line for the shell.
+/// One shell command from a page.
 pub struct Step {
-    /// The page and the number of the line.
+    /// The command's location as `page:line`.
     pub location: String,
     pub line: String,
-    /// The exit code that the page promises.
+    /// The expected exit code: 0, unless the line ends with `# exit code N`.
     pub code: i32,
 }
 
@@ -21,7 +21,7 @@ impl Step {
     }
 }
 
-/// The commands to run, in order.
+/// Returns the page's commands in the order in which they must run.
 pub fn steps(path: &str) -> Vec<Step> {
     let text = read(path);
     let mut lines = text.lines().zip(1..).map(|(line, number)| (format!("{path}:{number}"), line));
@@ -49,7 +49,7 @@ fn marker<'a>(line: &'a str, word: &str) -> Option<&'a str> {
     line.strip_prefix("<!-- ")?.strip_prefix(word)?.strip_suffix(" -->")
 }
 
-/// Whether the block below this line runs.
+/// Returns whether a code block should be run, according to the marker on the line `above` it.
 fn should_run(place: &str, above: &str) -> bool {
     let Some(reason) = marker(above, "not run: ") else { return marker(above, "long").is_none() || lab::is_long() };
     if let Some((_, test)) = reason.split_once("; see ") {

@@ -1,10 +1,10 @@
-//! Types the commands of a page as its reader would: as root on s1, in a folder with the examples.
+//! Runs a page's commands as a reader would: as root on s1, in a directory that contains the examples.
 
 use crate::{page, source};
 use lab::{Lab, RootFs, TestCommand, binary, is_long};
 use std::time::Duration;
 
-/// The addresses of the documents, and what they are in a sandbox.
+/// Maps the addresses used in the documentation to their sandbox equivalents.
 const ADDRESSES: [(&str, &str); 4] = [
     ("192.168.1.11", "10.200.0.1"),
     ("192.168.1.12", "10.200.0.2"),
@@ -12,16 +12,16 @@ const ADDRESSES: [(&str, &str); 4] = [
     ("192.168.1.100", "10.200.0.100"),
 ];
 
-/// What the reader has before the first command.
+/// The environment that a page assumes before its first command.
 #[derive(Clone, Copy)]
 pub enum Start {
     /// The page starts its own sandbox.
     Nothing,
-    /// Three machines with sshd that are in no cluster.
+    /// Three machines that run sshd and belong to no cluster.
     Machines,
-    /// A cluster of so many servers.
+    /// A cluster with this number of servers.
     Cluster(u16),
-    /// The same, with the images of these apps from packages.
+    /// A cluster with this number of servers, and images of the listed apps built from Debian packages.
     Packaged(u16, &'static [&'static str]),
 }
 
@@ -36,7 +36,7 @@ pub fn run_page(path: &str, start: Start) {
         Start::Packaged(servers, apps) => Some(cluster(servers, apps)),
     };
     for step in steps {
-        // `Lab` types these two itself, with a name that no other test has.
+        // `Lab` runs `sandbox up` and `sandbox down` itself, so that the sandbox gets a name that no other test uses.
         if let Some(servers) = step.line.strip_prefix("roost sandbox up --servers ") {
             lab = Some(cluster(servers.parse().unwrap(), &[]));
         } else if step.line == "roost sandbox down" {
@@ -89,7 +89,7 @@ fn start_machines() -> Lab {
     lab
 }
 
-/// BusyBox under the names of Docker Hub's images, which tests cannot pull.
+/// Creates BusyBox images named `alpine` and `nginx`, because tests cannot pull the real ones from Docker Hub.
 fn create_stand_in_images(lab: &Lab) {
     let nginx = "#!/bin/sh\ntrap 'exit 0' TERM\nhttpd -f -h /usr/share/nginx/html & wait\n";
     let root =

@@ -1,4 +1,5 @@
-//! `roost build`: Dockerfiles and recipes become images that run, step by step and from a cache; what fails leaves nothing.
+//! Tests `roost build`: Dockerfiles and recipes produce images that run, steps are cached, and a failed build leaves nothing
+//! behind.
 
 use lab::{Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
 use nix::sys::signal::Signal;
@@ -11,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A folder to build in.
+/// A build context directory.
 struct BuildDir(PathBuf);
 
 impl BuildDir {
@@ -35,26 +36,26 @@ impl BuildDir {
         self.0.display().to_string()
     }
 
-    /// `roost build` of it.
+    /// Runs `roost build` on this directory and asserts that it succeeds.
     #[track_caller]
     fn build(&self, lab: &Lab, words: &[&str]) -> Output {
         lab.ok(&[&["build", &self.path()], words].concat())
     }
 
-    /// The same, which must be refused.
+    /// Runs `roost build` on this directory and asserts that it fails with `code`.
     #[track_caller]
     fn build_fails(&self, lab: &Lab, words: &[&str], code: i32) -> Output {
         lab.fails(&[&["build", &self.path()], words].concat(), code)
     }
 }
 
-/// What a program prints in a container of an image.
+/// Runs a command in a temporary container of `image` and returns its standard output.
 #[track_caller]
 fn run_in(lab: &Lab, image: &str, words: &[&str]) -> String {
     lab.ok(&[&["run", "--rm", image, "--"], words].concat()).stdout
 }
 
-/// The files and the configuration of an image, as others see them.
+/// The layers and configuration of an image, exported in the OCI layout that other tools read.
 struct Unpacked {
     dir: PathBuf,
     layers: Vec<PathBuf>,
@@ -77,14 +78,14 @@ impl Unpacked {
         Self { layers, config, dir }
     }
 
-    /// Names in a layer.
+    /// Returns the file names in the layer at `index`.
     fn names(&self, index: usize) -> Vec<String> {
         let mut tar = Command::new("tar");
         tar.args(["--zstd", "-tf", &self.layers[index].display().to_string()]);
         TestCommand::new(tar).run().assert_code(0).stdout.lines().map(str::to_owned).collect()
     }
 
-    /// Whether any file of it has these bytes in it.
+    /// Returns whether any layer or the configuration contains `text`.
     fn contains(&self, text: &str) -> bool {
         self.layers.iter().any(|layer| {
             let mut zstd = Command::new("zstd");
@@ -120,10 +121,10 @@ fn a_dockerfile_becomes_an_image_that_runs() {
     assert_eq!(config["Shell"], serde_json::json!(["/bin/sh", "-c"]));
     let history = image.config["history"].as_array().unwrap();
     assert_eq!(history.iter().filter(|line| line["empty_layer"] != Value::Bool(true)).count(), image.layers.len());
-    // A command's own mounts leave nothing in its layer.
+    // The mounts that a `RUN` step needs leave no trace in its layer.
     assert_eq!(image.names(3), ["srv/", "srv/app/", "srv/app/said"]);
     assert_eq!(run_in(&lab, "site", &["/srv/app/lines", "/etc/motd"]), "one\ntwo\nwelcome $nobody\n");
-    // Who builds on it gets what it says to be done.
+    // A build that starts from this image runs its `ONBUILD` trigger.
     let upon = BuildDir::new(&lab, "upon").file("Dockerfile", "FROM site\nUSER root\nRUN cat /triggered > /again\n");
     let out = upon.build_fails(&lab, &[], 1);
     assert!(out.stderr.contains("Permission denied") || out.stderr.contains("can't create"), "the trigger runs as user\n{out}");
@@ -145,7 +146,7 @@ fn unchanged_steps_come_from_the_cache() {
     assert_eq!(out.stderr.matches("(cached)").count(), 4, "{out}");
     assert!(took < Duration::from_secs(1), "a build without change took {took:?}");
     assert_eq!(lab.json(&["image", "show", "cached"])["digest"], digest["digest"], "the same image");
-    // Touched is not changed; what follows a change is done again, what does not depend on it is not.
+    // A new modification time does not invalidate the cache. New content reruns the later steps, but not the independent stage.
     fs::File::options().write(true).open(folder.0.join("a")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 4);
     let folder = folder.file("a", "2");
@@ -157,7 +158,7 @@ fn unchanged_steps_come_from_the_cache() {
     let out = folder.build(&lab, &["--no-cache"]);
     assert!(!out.stderr.contains("(cached)"), "{out}");
     assert_ne!(lines(&second)[0], lines(&lab.ok(&["run", "--rm", "cached"]).stdout)[0]);
-    // The cache knows images that are gone by now: then it is done again, and works.
+    // If the cache refers to images that have been deleted, the steps run again and the build succeeds.
     lab.ok(&["image", "delete", "cached"]);
     lab.ok(&["image", "prune"]);
     let out = folder.build(&lab, &[]);
@@ -201,7 +202,7 @@ fn files_are_copied_as_docker_copies_them() {
     ] {
         let said = stat(path);
         let said = said.trim();
-        // A directory's size is the file system's business.
+        // A directory's size depends on the file system, so it is not compared.
         let said = if said.contains("directory") { said.rsplit_once(' ').unwrap().0 } else { said };
         assert_eq!(said, wanted, "{path}");
     }
@@ -321,7 +322,7 @@ fn downloads_are_verified_and_unpacked_only_on_request() {
     let _server = TestCommand::new(httpd).start();
     eventually(TIMEOUT, "the file server answers", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
     let url = format!("http://127.0.0.1:{port}");
-    // Of "one".
+    // The SHA-256 digest of the string "one".
     let sum = "7692c3ad3540bb803c020b3aee66cd8887123234ea0c6e7143c0add73ff431ed";
     fs::copy(shop.0.join("a.tar.xz"), lab.files().join("a.tar.xz")).unwrap();
     let folder = BuildDir::new(&lab, "fetching").file(
@@ -369,7 +370,7 @@ fn a_build_ends_when_its_client_or_agent_is_killed() {
 #[test]
 fn outside_of_sandboxes_commands_have_a_network_of_their_own() {
     let lab = Lab::with_tiny(1);
-    // As on a machine that is no sandbox: the agent is not told of another network.
+    // Simulate a real machine by removing the outer network that a sandbox gives the agent for builds.
     lab.exec_on("s1", &["umount", api::path::OUTER_NETWORK]).run().assert_code(0);
     lab.exec_on("s1", &["rm", api::path::OUTER_NETWORK]).run().assert_code(0);
     lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
@@ -396,14 +397,14 @@ fn outside_of_sandboxes_commands_have_a_network_of_their_own() {
 fn a_build_fails_cleanly_on_a_full_disk() {
     let lab = Lab::with_tiny(1);
     let images = "/var/lib/roost/images";
-    // All that is there, and not much room beside it.
+    // Move the existing images to a tmpfs with little free space.
     let small = format!(
         "mkdir /run/small && mount -t tmpfs -o size=12m none /run/small && cp -a {images}/. /run/small && mount --bind /run/small {images}"
     );
     lab.exec_on("s1", &["/bin/sh", "-c", &small]).run().assert_code(0);
     let used = || lab.exec_on("s1", &["du", "-sk", images]).run().assert_code(0).stdout;
     let state = || (lab.ok(&["image", "list", "-q"]).stdout, used());
-    // What cannot be compressed.
+    // Random data cannot be compressed, so the layer does not fit.
     let text = "FROM tiny\nCOPY little /\nRUN busybox head -c 16000000 /dev/urandom > /noise\n";
     let folder = BuildDir::new(&lab, "large").file("little", "x").file("Dockerfile", text);
     let before = state();
@@ -412,7 +413,7 @@ fn a_build_fails_cleanly_on_a_full_disk() {
     assert!(out.stderr.ends_with(sentence), "{out}");
     let after = state();
     assert_eq!(after.0, before.0);
-    // The step before is kept for next time: a few files of a few bytes.
+    // The earlier step stays in the cache, which takes only a few small files.
     let kilobytes = |used: &str| used.split_whitespace().next().unwrap().parse::<u64>().unwrap();
     assert!(kilobytes(&after.1) < kilobytes(&before.1) + 200, "{before:?} {after:?}");
     lab.exec_on("s1", &["mount", "-o", "remount,size=64m", "/run/small"]).run().assert_code(0);
@@ -431,14 +432,14 @@ fn builds_can_share_a_tag_and_run_on_another_server() {
     second.wait(TIMEOUT).assert_code(0);
     let who = run_in(&lab, "same", &["/bin/cat", "/who"]);
     assert!(["one\n", "two\n"].contains(&who.as_str()), "{who}");
-    // What was built on another server runs on this one.
+    // An image that was built on s2 runs on s1.
     two.build(&lab, &["-t", "far", "--server", "s2"]);
     assert_eq!(lab.ok(&["run", "--rm", "s1:here", "far", "--", "/bin/cat", "/who"]).stdout, "two\n");
     assert_eq!(lab.fails(&["build", &one_path, "--server", "s9"], 3).stdout, "");
 }
 
-/// More at once than a server has places for. Each has a name that led elsewhere before: so content is copied to other servers, and
-/// removed from them, all the time.
+/// Runs more builds at once than a server has build slots. Each build moves an existing tag, so content is constantly being
+/// copied to other servers and removed from them.
 #[test]
 fn builds_in_a_row_and_at_once_are_never_refused() {
     let lab = Lab::with_tiny(3);
@@ -455,7 +456,7 @@ fn builds_in_a_row_and_at_once_are_never_refused() {
             let build = &build;
             scope.spawn(move || (0..at_once).for_each(|number| build(name, number)));
         }
-        // Neither is somebody who tidies up meanwhile.
+        // A concurrent `image prune` must not be rejected either.
         scope.spawn(|| lab.command(&["image", "prune"]).timeout(Duration::from_secs(600)).run().assert_code(0));
     });
     assert_eq!(run_in(&lab, "row", &["/bin/cat", "/page"]), format!("row {}\n", in_a_row - 1));

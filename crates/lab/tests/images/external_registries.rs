@@ -1,9 +1,9 @@
-//! Other registries: private CAs on every path that talks to one, and outages during `roost get`.
+//! Tests external registries: private CAs in every command that contacts a registry, and outages during `roost get`.
 
 use lab::{Background, Lab, OUTSIDE, TestCommand, binary, eventually};
 use std::{fs, process::Command, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ADDRESS: &str = "10.200.0.254:5000";
 
@@ -52,7 +52,8 @@ fn a_trusted_registry_certificate_works_for_every_command() {
     assert_eq!(lab.json(&["image", "outdated"])[0]["state"], "outdated");
 }
 
-/// `roost get` of an app that has both an image in the registry and packages, on a machine that has its file.
+/// Builds a `roost get` command for a custom app that is available both as a registry image and as packages. An overlay on `/etc`
+/// supplies the app's catalogue file.
 fn get_command(lab: &Lab) -> TestCommand {
     let app = format!(
         "title = \"T\"\nsummary = \"S\"\ncategory = \"C\"\nhome = \"https://example.org\"\nlicence = \"MIT\"\nimage = \"{ADDRESS}/app:1\"\n\
@@ -84,7 +85,7 @@ fn get_waits_for_a_registry_that_is_down_and_does_not_switch_to_packages() {
     assert!(!failed.stderr.contains("cannot be pulled"), "{failed}");
 
     let getting = get_command(&lab).start();
-    // The outage lasts for the first attempts.
+    // Keep the registry down during the first pull attempts.
     std::thread::sleep(Duration::from_secs(2));
     let _registry = start_registry(&lab, "");
     getting.wait(TIMEOUT).assert_code(0);

@@ -1,4 +1,4 @@
-//! Images: where they come from, builds, and the registry.
+//! Tests of images: their sources, builds and the registry.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 

@@ -1,10 +1,10 @@
-//! A cluster whose servers have different processor architectures.
+//! Tests a cluster whose servers have different processor architectures.
 
 use lab::{Lab, binary, eventually, eventually_some};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]

@@ -1,14 +1,14 @@
-//! Pushes into the registry inside and pulls out of it with the tools that people have: podman and docker.
+//! Tests pushing to and pulling from the built-in registry with podman and docker.
 
 use lab::{Lab, Output, RootFs, TestCommand, eventually};
 use std::{fs, path::PathBuf, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Where it is on the manager.
+/// The address of the built-in registry, as seen from the manager.
 const REGISTRY: &str = "127.0.0.1:7445";
 
-/// A cluster, a token that may push and an archive to push.
+/// A cluster, a token with push access and an archive to push.
 struct Fixture {
     lab: Lab,
     token: String,
@@ -25,14 +25,14 @@ impl Fixture {
         Self { lab, token, archive }
     }
 
-    /// A directory of the tool's own.
+    /// Creates a private directory for podman or docker and returns its path.
     fn create_dir(&self, name: &str) -> String {
         let folder = self.lab.files().join(name);
         fs::create_dir_all(&folder).unwrap();
         folder.display().to_string()
     }
 
-    /// What was pushed runs on the server that has no registry.
+    /// Asserts that the pushed image runs on s2, which has no registry.
     fn assert_runs(&self, image: &str) {
         let out = self.lab.ok(&["run", "--rm", "--server", "s2", image, "--", "/bin/cat", "/marker"]);
         assert_eq!(out.stdout, "pushed\n", "{out}");
@@ -63,7 +63,7 @@ fn podman_pushes_and_pulls() {
     assert_eq!(pulled.text(), own.text());
 }
 
-/// dockerd in the namespaces of a server, where it goes with all that it started when the server is taken down.
+/// A dockerd that runs in a server's namespaces, so that it and its children exit when the server is taken down.
 struct Docker<'a> {
     fixture: &'a Fixture,
     socket: String,
@@ -78,7 +78,7 @@ impl<'a> Docker<'a> {
         let argv =
             ["dockerd", "--host", &socket, "--data-root", &data, "--exec-root", &exec, "--iptables=false", "--bridge=none"];
         let pid = format!("{exec}/docker.pid");
-        // It also writes where no option leads: there it sees directories of its own, and leaves nothing.
+        // dockerd also writes to directories that no option can change. Private tmpfs mounts over them keep the host clean.
         let hidden = "mount -t tmpfs none /opt && mount -t tmpfs none /etc/docker && exec \"$@\"";
         let apart = ["unshare", "--mount", "--", "sh", "-c", hidden, "sh"];
         let daemon =

@@ -1,17 +1,17 @@
-//! The registry inside, as Debian's tools and plain HTTP see it.
+//! Tests the built-in registry with Debian's image tools and with plain HTTP requests.
 
 use lab::{Background, Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
 use serde_json::{Value, json};
 use std::{path::PathBuf, process::Command, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Where it is on the manager.
+/// The address of the built-in registry, as seen from the manager.
 const REGISTRY: &str = "127.0.0.1:7445";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// A program of this machine.
+/// Runs a program on the host and asserts that it exits with 0.
 #[track_caller]
 fn run_tool(argv: &[&str]) -> Output {
     let mut command = Command::new(argv[0]);
@@ -25,13 +25,13 @@ fn sha256(lab: &Lab, bytes: &[u8]) -> String {
     format!("sha256:{}", run_tool(&["sha256sum", &file.display().to_string()]).stdout.split(' ').next().unwrap())
 }
 
-/// A cluster, a token that may push, and ways to speak with the registry.
+/// A cluster and a token with push access, with helpers that send requests to the registry.
 struct Fixture {
     lab: Lab,
     token: String,
 }
 
-/// An answer over HTTP.
+/// An HTTP response as printed by `curl -i`.
 struct Response {
     status: u16,
     head: String,
@@ -56,7 +56,7 @@ impl Response {
         self
     }
 
-    /// The only refusal in it: code, and a sentence.
+    /// Asserts that the response has this status and exactly one error, with this code. Returns the error's message.
     #[track_caller]
     fn assert_error(self, status: u16, code: &str) -> String {
         let answer = self.assert_status(status);
@@ -75,7 +75,7 @@ impl Fixture {
         Self { lab, token }
     }
 
-    /// A request to the registry by `curl`, on the manager.
+    /// Sends a request to the registry with `curl` on the manager, using the push token.
     #[track_caller]
     fn request(&self, path: &str, more: &[&str]) -> Response {
         self.request_as(Some(&self.token), path, more)
@@ -94,7 +94,7 @@ impl Fixture {
         parse_response(&self.lab.exec_on("s1", &argv).run().assert_code(0).stdout)
     }
 
-    /// Uploads a blob at once; gives its digest.
+    /// Uploads a blob in a single request and returns its digest.
     fn push_blob(&self, name: &str, bytes: &str) -> String {
         let digest = sha256(&self.lab, bytes.as_bytes());
         let path = format!("/v2/{name}/blobs/uploads/?digest={digest}");
@@ -103,7 +103,7 @@ impl Fixture {
         digest
     }
 
-    /// Pushes a manifest of something that is no image, about `subject`; gives its digest.
+    /// Pushes the manifest of a non-image artifact, optionally referring to `subject`. Returns its digest and descriptor.
     fn push_artifact(&self, (name, reference): (&str, &str), kind: &str, subject: Option<Value>) -> (String, Value) {
         let (config, layer) = (self.push_blob(name, "{}"), self.push_blob(name, kind));
         let mut manifest = json!({
@@ -126,7 +126,7 @@ impl Fixture {
         (digest.clone(), json!({"mediaType": MANIFEST, "digest": digest, "size": bytes.len()}))
     }
 
-    /// An OCI layout of one image by `umoci`, for a machine of this architecture (this one when empty).
+    /// Creates an OCI layout with one image, using `umoci`. An empty `architecture` means the host's.
     fn create_layout(&self, name: &str, architecture: &str) -> String {
         let path = |end: &str| self.lab.files().join(format!("{name}{end}")).display().to_string();
         let (layout, layer) = (path(""), path(".tar"));
@@ -143,7 +143,7 @@ impl Fixture {
         image
     }
 
-    /// `skopeo copy` on a server.
+    /// Builds a `skopeo copy` command that runs on a server.
     fn copy(&self, server: &str, more: &[&str], from: &str, to: &str) -> TestCommand {
         let creds = format!("token:{}", self.token);
         let mut argv = vec!["skopeo", "--insecure-policy", "copy", "--quiet"];
@@ -180,7 +180,8 @@ fn read_marker(lab: &Lab, container: &str) -> String {
     lab.ok(&["exec", container, "--", "/bin/cat", "/marker"]).stdout
 }
 
-/// Two images of a layout as one index, made by hand: no tool of Debian's does.
+/// Combines the images in `others` into one index in `layout` and returns its digest. The index is written directly, because no
+/// Debian tool can do this.
 fn write_index(layout: &str, others: &[(&str, &str)]) -> String {
     let folder = PathBuf::from(layout.trim_end_matches(":latest"));
     let read =
@@ -220,19 +221,19 @@ fn skopeo_pushes_and_pulls_with_unchanged_digests() {
     let folder = layout.trim_end_matches(":latest").to_owned();
     let index = write_index(&layout, &[(&layout, own), (&theirs, other)]);
     fixture.copy("s1", &["--all"], &format!("oci:{folder}:all"), &format!("docker://{REGISTRY}/team/web:1")).run().assert_code(0);
-    // A pushed tag is an image of the cluster, and this machine's part of it runs, on any server.
+    // A pushed tag becomes a cluster image, and its manifest for the host's architecture runs on any server.
     let image = fixture.lab.json(&["image", "show", "team/web:1"]);
     assert_eq!(image["index"].as_str(), Some(index.as_str()), "{image}");
     for (server, container) in [("s1", "c1"), ("s2", "c2")] {
         fixture.lab.ok(&["run", "-d", &format!("{server}:{container}"), "team/web:1"]);
         assert_eq!(read_marker(&fixture.lab, container), "web\n");
     }
-    // Out again, all of it: the same index.
+    // Pulling all architectures returns the same index.
     let back = fixture.lab.files().join("back").display().to_string();
     fixture.copy("s1", &["--all"], &format!("docker://{REGISTRY}/team/web:1"), &format!("oci:{back}:all")).run().assert_code(0);
     let text = std::fs::read_to_string(PathBuf::from(&back).join("index.json")).unwrap();
     assert!(text.contains(&index), "{text}");
-    // And through other registries of Roost's own doing: the index goes with all its images.
+    // Roost's own push and pull to an external registry also transfer the index with all its images.
     let registry = DebianRegistry::start(&fixture.lab, "s1", "127.0.0.1:5000");
     fixture.lab.ok(&["image", "push", "team/web:1", "127.0.0.1:5000/out/web:1"]);
     let inspect = ["curl", "-s", "-I", "-H", &format!("Accept: {INDEX}"), "http://127.0.0.1:5000/v2/out/web/manifests/1"];
@@ -242,13 +243,13 @@ fn skopeo_pushes_and_pulls_with_unchanged_digests() {
     let pulled = fixture.lab.json(&["image", "show", "127.0.0.1:5000/out/web:1"]);
     assert_eq!((&pulled["index"], &pulled["digest"]), (&image["index"], &image["digest"]));
     drop(registry);
-    // An image for other machines only is kept, and refused when it is to run.
+    // An image for a foreign architecture is stored, but running it is rejected.
     fixture.push(&theirs, "team/other:1");
     let out = fixture.lab.fails(&["run", "-d", "c3", "team/other:1"], 2);
     assert!(out.stderr.contains(&format!("image team/other:1 cannot be run: it is for linux on {other}")), "{out}");
 }
 
-/// Debian's registry on a server of the lab, which ends with this.
+/// Debian's `docker-registry` running on a lab server. It is stopped on drop.
 struct DebianRegistry {
     _process: Background,
 }
@@ -307,7 +308,7 @@ fn debians_registry_and_ours_serve_the_same() {
     same(&config, &["-H", "Range: bytes=10-"]);
     let (ours, theirs) = (fixture.request("/v2/web/tags/list", &[]).json(), both("/v2/web/tags/list", &[]).1.json());
     assert_eq!(ours, theirs);
-    // Where both say no, they say it with the same code.
+    // Both registries reject these requests with the same status and error code.
     let zeros = format!("sha256:{}", "0".repeat(64));
     for path in
         ["/v2/web/manifests/2", &format!("/v2/web/manifests/{zeros}"), &format!("/v2/web/blobs/{zeros}"), "/v2/none/tags/list"]
@@ -336,7 +337,7 @@ fn uploads_can_be_chunked_and_resumed() {
     assert_eq!((first.header("Range"), first.header("Location")), (Some("0-6"), Some(place.as_str())));
     assert!(piece("world", "8-12").assert_error(416, "BLOB_UPLOAD_INVALID").contains("the next one is 7"));
     piece("world", "7-99").assert_error(416, "BLOB_UPLOAD_INVALID");
-    // Whoever lost the connection asks how far it is. The agent may have been another process then.
+    // A client that lost its connection can query the upload's progress, even after the agent has restarted.
     let agent = fixture.lab.roost_process("s1", "agent").unwrap();
     run_tool(&["kill", "-9", &agent.pid.to_string()]);
     let far = || {
@@ -349,7 +350,7 @@ fn uploads_can_be_chunked_and_resumed() {
     assert_eq!(done.header("Location"), Some(format!("/v2/web/blobs/{digest}").as_str()));
     assert_eq!(fixture.request(&format!("/v2/web/blobs/{digest}"), &[]).assert_status(200).body, "hello, world");
     fixture.request(&place, &[]).assert_error(404, "BLOB_UPLOAD_UNKNOWN");
-    // All at once, by POST and PUT; and what is not what it says.
+    // Upload in one request, then with POST and PUT but content that does not match its digest.
     fixture.push_blob("web", "at once");
     let again =
         fixture.request("/v2/web/blobs/uploads/", &["-X", "POST"]).assert_status(202).header("Location").unwrap().to_owned();
@@ -377,7 +378,7 @@ fn tokens_control_pull_and_push_access() {
     fixture.request_as(None, "/v2/web/blobs/uploads/", &push).assert_error(401, "UNAUTHORIZED");
     assert!(fixture.request_as(Some(&pull), "/v2/web/blobs/uploads/", &push).assert_error(403, "DENIED").contains("--push"));
     fixture.request_as(Some(&pull), "/v2/web/manifests/1", &["-X", "DELETE"]).assert_error(403, "DENIED");
-    // Tools without a token are told so.
+    // A tool without a token gets an authentication error.
     let layout = fixture.create_layout("app", "");
     let argv = [
         "skopeo",
@@ -389,7 +390,7 @@ fn tokens_control_pull_and_push_access() {
     ];
     let out = fixture.lab.exec_on("s1", &argv).run();
     assert!(out.code != 0 && out.stderr.to_lowercase().contains("auth"), "{out}");
-    // Everybody may pull, if so set; nobody may push for it.
+    // Enabling anonymous pulls does not allow anonymous pushes.
     assert_eq!(fixture.lab.roost(&["registry", "set", "--anonymous-pull", "true", "--dry-run"]).code, 2);
     fixture.lab.ok(&["registry", "set", "--anonymous-pull", "true"]);
     fixture.request_as(None, "/v2/web/manifests/1", &[]).assert_status(200);
@@ -397,14 +398,14 @@ fn tokens_control_pull_and_push_access() {
     fixture.request_as(None, "/v2/web/blobs/uploads/", &push).assert_error(401, "UNAUTHORIZED");
     fixture.lab.ok(&["registry", "set", "--anonymous-pull", "false"]);
     fixture.request_as(None, "/v2/web/manifests/1", &[]).assert_error(401, "UNAUTHORIZED");
-    // A revoked one is none; the list says what each is for, and no secret.
+    // A revoked token is rejected. The token list shows each token's purpose but not its secret.
     let list = fixture.lab.json(&["token", "list"]);
     let id =
         list.as_array().unwrap().iter().find(|token| token["registry"] == "pull").unwrap()["id"].as_str().unwrap().to_owned();
     assert!(!list.to_string().contains(&pull), "{list}");
     fixture.lab.ok(&["token", "revoke", &id]);
     fixture.request_as(Some(&pull), "/v2/web/manifests/1", &[]).assert_error(401, "UNAUTHORIZED");
-    // Servers do not join with one, and the registry takes none that they join with.
+    // Registry tokens and join tokens are not interchangeable.
     let join = fixture.lab.ok(&["token", "create"]).text().to_owned();
     fixture.request_as(Some(&join), "/v2/", &[]).assert_error(401, "UNAUTHORIZED");
     assert!(
@@ -474,14 +475,14 @@ fn lists_mounts_referrers_and_deletes() {
     assert_eq!((last.json()["tags"].clone(), last.header("Link")), (json!(["c", "d", "e"]), None));
     fixture.request("/v2/team/things/tags/list?n=x", &[]).assert_error(400, "PAGINATION_NUMBER_INVALID");
     assert_eq!(fixture.request("/v2/_catalog", &[]).assert_status(200).json(), json!({"repositories": ["team/things"]}));
-    // A blob of one repository for another, without sending it.
+    // Mount a blob from another repository without uploading it again.
     let blob = sha256(&fixture.lab, b"text/a");
     let mounted =
         fixture.request(&format!("/v2/other/blobs/uploads/?mount={blob}&from=team/things"), &["-X", "POST"]).assert_status(201);
     assert_eq!(mounted.header("Location"), Some(format!("/v2/other/blobs/{blob}").as_str()));
     let unknown = format!("sha256:{}", "0".repeat(64));
     fixture.request(&format!("/v2/other/blobs/uploads/?mount={unknown}&from=team/things"), &["-X", "POST"]).assert_status(202);
-    // What is about something.
+    // The referrers API lists the artifacts that refer to a manifest.
     let (subject, descriptor) = fixture.push_artifact(("team/things", "subject"), "text/subject", None);
     let (signature, _) = fixture.push_artifact(("team/things", ""), "x/signature", Some(descriptor.clone()));
     fixture.push_artifact(("team/things", ""), "x/sbom", Some(descriptor));
@@ -495,7 +496,7 @@ fn lists_mounts_referrers_and_deletes() {
         fixture.request(&format!("/v2/team/things/referrers/{unknown}"), &[]).assert_status(200).json()["manifests"],
         json!([])
     );
-    // A tag goes by itself; a digest takes its tags with it, and its content.
+    // Deleting a tag removes only that tag. Deleting by digest also removes the manifest's tags and content.
     fixture.request("/v2/team/things/manifests/a", &["-X", "DELETE"]).assert_status(202);
     fixture.request("/v2/team/things/manifests/a", &[]).assert_error(404, "MANIFEST_UNKNOWN");
     let b = fixture
@@ -564,7 +565,7 @@ fn cluster_images_are_pulled_by_name_from_any_server() {
     let copied = || fixture.copy("s1", &[], &format!("docker://{REGISTRY}/team/tiny:1"), &format!("oci:{to}:1")).run().code == 0;
     eventually(TIMEOUT, "the report says where it is", copied);
     assert!(std::fs::read_to_string(PathBuf::from(&to).join("index.json")).unwrap().contains(&digest));
-    // Written out and taken in again it is the same, and so it is through our own registry with a login.
+    // The digest survives an export and import, and also a pull and push with a login to the built-in registry.
     let archive = fixture.lab.files().join("out.tar").display().to_string();
     fixture.lab.ok(&["image", "export", "team/tiny:1", &archive]);
     fixture.lab.fails(&["image", "export", "team/tiny:1", &archive], 4);
@@ -611,11 +612,11 @@ fn prune_keeps_images_that_are_in_use() {
     let out = fixture.lab.ok(&["image", "prune", "--all"]);
     assert_eq!(names(), ["one:1", "three:1", "two:1"], "{out}");
     fixture.request("/v2/idle/manifests/1", &[]).assert_error(404, "MANIFEST_UNKNOWN");
-    // What it was upgraded from is there still.
+    // The job's previous image was kept, so the rollback works.
     fixture.lab.ok(&["rollbackjob", "job"]);
     assert_eq!(read_marker(&fixture.lab, "job/1"), "one\n");
     assert_eq!(read_marker(&fixture.lab, "c1"), "three\n");
-    // A tag in use is not deleted by the registry either.
+    // The registry API also refuses to delete a tag that is in use.
     assert!(
         fixture
             .request("/v2/three/manifests/1", &["-X", "DELETE"])

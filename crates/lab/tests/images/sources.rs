@@ -1,4 +1,4 @@
-//! Images from everywhere: archives of three kinds, registries, and from server to server only what is missing there.
+//! Tests the sources of images: three archive formats, registries, and other servers, which send only the missing layers.
 
 use lab::{Background, Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
 use std::{
@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// Bytes of the layer that images share: much more than everything else that goes over the network meanwhile.
+/// The size of the layer that the test images share. It far exceeds all other network traffic during a test.
 const SHARED_LAYER_BYTES: usize = 8 << 20;
 
-/// A program of this machine.
+/// Runs a program on the host and asserts that it exits with 0.
 #[track_caller]
 fn run_tool(argv: &[&str]) -> Output {
     let mut command = Command::new(argv[0]);
@@ -20,18 +20,18 @@ fn run_tool(argv: &[&str]) -> Output {
     TestCommand::new(command).run().assert_code(0)
 }
 
-/// Bytes that cannot be compressed.
+/// Returns random bytes, which cannot be compressed.
 fn random_bytes(size: usize) -> Vec<u8> {
     std::iter::repeat_with(base::env::random_bytes::<1024>).take(size / 1024).flatten().collect()
 }
 
-/// OCI layouts made by `umoci`: images that share their lowest layer.
+/// OCI layouts created with `umoci`, whose images share their lowest layer.
 struct Layouts {
     dir: PathBuf,
 }
 
 impl Layouts {
-    /// The shared layer: busybox, and noise that makes it large.
+    /// Creates the shared layer, which holds BusyBox and a large file of random bytes.
     fn new(folder: &Path) -> Self {
         let layouts = Self { dir: folder.to_owned() };
         RootFs::tiny().file("shared", random_bytes(SHARED_LAYER_BYTES)).write(&layouts.file("shared.tar"));
@@ -53,7 +53,8 @@ impl Layouts {
         format!("{}:{tag}", self.path("all"))
     }
 
-    /// An image that adds a file with its own name, runs `sleep`, and is in the environment.
+    /// Adds an image on top of the shared layer. It has its tag in `/marker`, runs `sleep` and sets `FROM=umoci` in its
+    /// environment.
     fn add(&self, tag: &str) -> &Self {
         let layer = format!("{tag}.tar");
         RootFs::empty().file("marker", format!("{tag}\n")).write(&self.file(&layer));
@@ -64,7 +65,7 @@ impl Layouts {
         self
     }
 
-    /// One image as an archive of a layout.
+    /// Writes one image as an OCI layout archive and returns the archive's path.
     fn oci_archive(&self, tag: &str) -> String {
         let (layout, archive) = (self.path(&format!("layout-{tag}")), self.path(&format!("layout-{tag}.tar")));
         run_tool(&["skopeo", "copy", "--quiet", &format!("oci:{}", self.image(tag)), &format!("oci:{layout}:latest")]);
@@ -72,7 +73,7 @@ impl Layouts {
         archive
     }
 
-    /// One image as `docker save` writes it.
+    /// Writes one image in the format of `docker save` and returns the archive's path.
     fn docker_archive(&self, tag: &str) -> String {
         let archive = self.path(&format!("docker-{tag}.tar"));
         run_tool(&[
@@ -86,7 +87,7 @@ impl Layouts {
     }
 }
 
-/// Debian's registry on a server of the lab, which ends with this.
+/// Debian's `docker-registry` running on a lab server. It is stopped on drop.
 struct Registry {
     address: String,
     _process: Background,
@@ -108,7 +109,7 @@ impl Registry {
         Self { address: address.to_owned(), _process: process }
     }
 
-    /// Pushes an image there with `skopeo`, from the server that it is on.
+    /// Pushes an image to this registry by running `skopeo` on the registry's server. Returns the image's reference.
     fn push(&self, lab: &Lab, (server, from): (&str, &str), name: &str) -> String {
         let reference = format!("{}/{name}", self.address);
         let words =
@@ -142,14 +143,14 @@ fn every_archive_format_can_be_imported() {
     for (number, (file, expected)) in kinds.iter().enumerate() {
         let (image, container) = (format!("i{number}"), format!("c{number}"));
         lab.ok(&["image", "import", file, "--name", &image]);
-        // What an image says of how it is run holds, where it says something.
+        // The image's own command and environment apply. A plain root file system has neither.
         let words = if *expected == "root" { vec!["--", "/bin/sleep", "600"] } else { vec![] };
         lab.ok(&[&["run", "-d", &container, &image], &words[..]].concat());
         assert_eq!(read_marker(&lab, &container), format!("{expected}\n"), "{file}");
         let env = lab.ok(&["exec", &container, "--", "/bin/env"]).stdout;
         assert_eq!(env.contains("FROM=umoci"), *expected != "root", "{env}");
     }
-    // By standard input, under the file's own name, and twice the same.
+    // Import from standard input, and with the name taken from the file. The same content always gives the same digest.
     let bytes = std::fs::read(&plain).unwrap();
     lab.command(&["image", "import", "-", "--name", "piped"]).stdin(bytes).run().assert_code(0);
     lab.ok(&["image", "import", &plain]);
@@ -158,7 +159,7 @@ fn every_archive_format_can_be_imported() {
     assert_eq!(digest("i2"), digest("root"));
 }
 
-/// Bytes that a server has received on the underlay.
+/// Returns the number of bytes that a server has received on the underlay network.
 fn received_bytes(lab: &Lab, server: &str) -> usize {
     let out = lab.exec_on(server, &["cat", "/sys/class/net/eth0/statistics/rx_bytes"]).run().assert_code(0);
     out.text().parse().unwrap()
@@ -169,7 +170,8 @@ fn another_server_fetches_only_missing_layers() {
     let lab = Lab::up(2);
     let layouts = Layouts::new(lab.files());
     layouts.add("first").add("second");
-    // Here an image also gets its second copy in the background, while a container is made of it: what both need comes once.
+    // Background replication copies the image to s2 while the container also needs it there. Each layer must still be transferred
+    // only once.
     let cost = |image: &str, container: &str, import: bool| {
         let (before, archive) = (received_bytes(&lab, "s2"), layouts.oci_archive(image));
         if import {
@@ -195,7 +197,7 @@ fn pulls_from_registries() {
     let (near, far) = (Registry::start(&lab, "s1", "127.0.0.1:5000"), Registry::start(&lab, OUTSIDE, "10.200.0.254:5000"));
     let local = near.push(&lab, ("s1", &layouts.image("web")), "team/web:1");
     let remote = far.push(&lab, (OUTSIDE, &layouts.image("web")), "web:2");
-    // On loopback plain HTTP needs no word; elsewhere it does.
+    // Plain HTTP is allowed on loopback. Any other address needs `--insecure`.
     lab.ok(&["image", "pull", &local]);
     let out = lab.fails(&["image", "pull", &remote], 1);
     assert!(out.stderr.contains("registry 10.200.0.254:5000"), "{out}");
@@ -206,7 +208,7 @@ fn pulls_from_registries() {
         lab.ok(&["run", "-d", container, image]);
         assert_eq!(read_marker(&lab, container), "web\n");
     }
-    // What is not there is said in a sentence, and leaves nothing.
+    // Pulling a missing image gives a clear error and creates nothing.
     let images = || lab.json(&["image", "list"]).as_array().map(Vec::len);
     let before = images();
     for missing in ["127.0.0.1:5000/team/web:9", "127.0.0.1:5000/nothing:1"] {
@@ -272,7 +274,7 @@ fn only_an_unused_image_is_deleted_and_from_every_server() {
     lab.ok(&["deljob", "job"]);
     lab.ok(&["image", "delete", "web"]);
     assert_eq!(lab.json(&["image", "list"]).as_array().map(Vec::len), Some(0));
-    // Its content goes from every server that had it.
+    // The deleted image's content is removed from every server that had it.
     let size = |server: &str| {
         let out = lab.exec_on(server, &["du", "-sm", "/var/lib/roost/images"]).run().assert_code(0);
         out.stdout.split('\t').next().and_then(|text| text.parse::<usize>().ok()).unwrap()
@@ -289,7 +291,7 @@ fn missing_mount_points_and_declared_volumes_are_created() {
     let bare = RootFs::empty().program("bin/busybox", &busybox);
     let bare = names.iter().fold(bare, |root, name| root.link(&format!("bin/{name}"), "busybox"));
     lab.import("bare", bare.link("sbin/init", "../bin/busybox"));
-    // One of busybox's many names is no reason to run a whole system.
+    // An `/sbin/init` that is only a link to BusyBox does not make this a system image.
     assert_eq!(lab.json(&["image", "show", "bare"])["config"]["kind"], "app");
     let folder = lab.files().join("declares");
     std::fs::create_dir(&folder).unwrap();
@@ -327,7 +329,7 @@ fn a_tag_is_an_alias_for_a_digest() {
     lab.ok(&["run", "-d", "--stop-timeout", "0", "s2:c1", "team/web:2", "--", "/bin/sleep", "600"]);
     lab.ok(&["image", "delete", "tiny"]);
     lab.fails(&["image", "delete", "team/web:2"], 4);
-    // It leads elsewhere from now on, and what runs stays as it is.
+    // Moving the tag to another image does not affect the running container.
     lab.ok(&["exec", "c1", "--", "/bin/sh", "-c", "echo more >/srv/more"]);
     lab.ok(&["commit", "c1", "more"]);
     let before = lab.container("c1");

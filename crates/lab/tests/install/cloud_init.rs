@@ -1,10 +1,10 @@
-//! `token create --cloud-init`.
+//! Tests joining a server with the user data from `token create --cloud-init`.
 
 use crate::{fixture::Fixture, words};
 use serde_json::Value;
 use std::fs;
 
-/// EC2 takes no more bytes of user data.
+/// EC2's limit on the size of user data, in bytes.
 const USER_DATA_MAX: usize = 16 * 1024;
 
 pub fn user_data_joins(fixture: &Fixture) {
@@ -26,7 +26,7 @@ pub fn user_data_joins(fixture: &Fixture) {
     }
 }
 
-/// Does what the two modules of cloud-init do.
+/// Emulates cloud-init's `write_files` and `runcmd` modules.
 fn emulate_cloud_init(fixture: &Fixture, data: &Value) {
     for file in data["write_files"].as_array().unwrap() {
         let [path, mode, content] = ["path", "permissions", "content"].map(|key| file[key].as_str().unwrap());
@@ -36,8 +36,11 @@ fn emulate_cloud_init(fixture: &Fixture, data: &Value) {
     fixture.lab.exec_on("s2", &command).run().assert_code(0);
 }
 
-/// cloud-init is unpacked only inside the sandbox, because it would reconfigure the machine that runs the tests.
-/// `init` runs no module here. It makes the link by which `scripts_user` finds what `runcmd` wrote.
+/// Applies the user data with the real cloud-init. It is unpacked only inside the sandbox, because it would reconfigure the
+/// machine that runs the tests.
+///
+/// `cloud-init init` runs no module here. It only creates the link through which `scripts_user` finds the script that `runcmd`
+/// wrote.
 fn run_cloud_init(fixture: &Fixture, text: &str) {
     fs::write(format!("{}/user-data", fixture.dir), text).unwrap();
     let fetch = "mkdir -p $0/partial; apt-get install -qqy --reinstall --download-only --no-install-recommends -o Dir::Cache::archives=$0 cloud-init";

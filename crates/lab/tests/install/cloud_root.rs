@@ -1,8 +1,8 @@
-//! A rented server: the package on a Debian 13 root that is configured like Debian's cloud images, with Debian 13's programs.
+//! Tests the Debian package on a Debian 13 root file system that is configured like Debian's cloud images.
 //!
-//! The root runs on this machine's kernel, in its own mount and process namespaces. The installed binary starts a sandbox there, so
-//! every process of the cluster sees only Debian 13's files. `ROOST_BIN` names the binary to package. Use a static one, as
-//! releases do: only that can crash on the host's NSS modules.
+//! The root runs on the host's kernel, in its own mount and PID namespaces. The installed binary starts a sandbox there, so every
+//! process of the cluster sees only Debian 13's files. `ROOST_BIN` names the binary to package. Use a static one, as releases do,
+//! because only a static binary can crash on the host's NSS modules.
 
 use crate::{LONG_TIMEOUT, TIMEOUT, host_command, vm::build_package};
 use lab::{RootFs, TestCommand, eventually};
@@ -14,12 +14,12 @@ use std::{
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/rented");
-/// No line of `/etc/hosts` has this name. On the cloud images, libnss-myhostname resolves it.
+/// A registry address whose host name is not in `/etc/hosts`. On the cloud images, libnss-myhostname resolves it.
 const REGISTRY: &str = "registry.localhost:5000";
 
 /// A running Debian 13 root. Dropping it removes the sandbox, and ends all of its processes and mounts.
 struct Machine {
-    /// `unshare`, whose child is the machine's first process.
+    /// The `unshare` process, whose child is the machine's first process.
     unshare: Child,
     first_process: String,
     sandbox: String,
@@ -42,18 +42,18 @@ impl Machine {
         Self { first_process: children.text().to_owned(), unshare, sandbox, dir }
     }
 
-    /// The machine's `/srv`, as the test sees it.
+    /// Returns the host path of the machine's `/srv`.
     fn disk(&self) -> PathBuf {
         self.dir.path().join("srv")
     }
 
-    /// A program on the machine itself, whose network reaches the mirror.
+    /// Builds a command that runs on the machine itself, outside the sandbox, where the package mirror is reachable.
     fn command(&self, argv: &[&str]) -> TestCommand {
         let enter = ["nsenter", "--target", &self.first_process, "--mount", "--pid", "env", "-i", "HOME=/root"];
         host_command(&[&enter[..], &["PATH=/usr/sbin:/usr/bin", "DEBIAN_FRONTEND=noninteractive"], argv].concat())
     }
 
-    /// A shell script on the server s1 of the sandbox.
+    /// Builds a command that runs a shell script on the sandbox's server s1.
     fn script(&self, script: &str) -> TestCommand {
         self.command(&["roost", "sandbox", "enter", "--name", &self.sandbox, "s1", "--", "sh", "-ec", script])
     }
@@ -83,7 +83,7 @@ fn the_package_works_on_a_debian_13_cloud_root() {
     machine.command(&["roost", "sandbox", "up", "--name", &machine.sandbox, "--servers", "2"]).run().assert_code(0);
     RootFs::tiny().write(&machine.disk().join("tiny.tar"));
     machine.sh("roost image import /srv/tiny.tar --name tiny");
-    // A failure of one check does not hide the others.
+    // Run each check on its own thread, so that one failure does not hide the others.
     let checks = [pull_by_host_name, moosefs_volume, backup, balancer_and_site, databases, system_container];
     let failed = checks.into_iter().filter(|check| std::thread::scope(|scope| scope.spawn(|| check(machine)).join().is_err()));
     assert_eq!(failed.count(), 0);

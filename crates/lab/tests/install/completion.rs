@@ -1,4 +1,4 @@
-//! Tab completion with the cluster's names.
+//! Tests tab completion of cluster object names in bash, zsh and fish.
 
 use crate::{WINDOW, host_command, words};
 use lab::{Lab, Terminal, binary};

@@ -1,10 +1,10 @@
-//! A cluster of s1, and beside it the machine s2 with a real sshd, sudo and apt.
+//! The fixture for SSH installation: a cluster with only s1, and a machine s2 outside it that has a real sshd, sudo and apt.
 
 use crate::{LONG_TIMEOUT, host_command, words};
 use lab::{Lab, OUTSIDE, TestCommand};
 use std::fs;
 
-/// Of the users `asked` and `csh`.
+/// The sudo password of the test users `asked` and `csh`.
 pub const PASSWORD: &str = r#"it's $(a) \secret"!"#;
 
 pub struct Fixture {
@@ -23,7 +23,7 @@ impl Fixture {
         fixture
     }
 
-    /// On both machines. s1 is the jump host, and `jumper` may come only from there.
+    /// Starts sshd on both machines. s1 is the jump host, and the user `jumper` may log in only from there.
     fn start_sshd(&self) {
         let folder = &self.dir;
         self.sh("for key in key host; do ssh-keygen -qt ed25519 -N '' -f $key; done; ssh-keygen -qt ecdsa -N '' -f second");
@@ -32,7 +32,7 @@ impl Fixture {
              AllowUsers root free asked csh fish jumper@10.200.0.1\nKexAlgorithms curve25519-sha256\n\
              Match User root\nSetEnv HOME=/run\n"
         );
-        // With settings for interactive use, which break a plain `ssh host command`.
+        // The host `box` has settings for interactive use, which would break a plain `ssh host command`.
         let client = format!(
             "Host behind\nHostName 10.200.0.2\nUser jumper\nProxyJump root@10.200.0.1\n\
              Host box\nHostName 10.200.0.2\nRemoteCommand tmux\nRequestTTY force\nStrictHostKeyChecking no\n\
@@ -48,27 +48,28 @@ impl Fixture {
         }
     }
 
-    /// Runs a script on s2, in the lab's folder.
+    /// Runs a script on s2 in the lab's directory and returns its output.
     #[track_caller]
     pub fn sh(&self, script: &str) -> String {
         let script = format!("cd \"$0\"\n{script}");
         self.lab.exec_on("s2", &["sh", "-ec", &script, &self.dir]).timeout(LONG_TIMEOUT).run().assert_code(0).text().to_owned()
     }
 
-    /// `roost server …`, typed on a machine that is no server.
+    /// Builds a `roost server …` command that runs on the external client.
     pub fn server(&self, line: &str) -> TestCommand {
         let line = format!("server {line} -F {}/config --socket {}", self.dir, self.lab.socket("s1").display());
         self.lab.command_on(OUTSIDE, &words(&line))
     }
 
-    /// What was written to /etc and /usr, with times; the packages; the processes except those of logins.
+    /// Returns a listing of s2 for before-and-after comparisons: the files written to `/etc`, `/usr` and the state directory with
+    /// their times, the package database's checksum, and the processes except login sessions.
     pub fn state(&self) -> String {
         self.sh("find upper/etc upper/usr /var/lib/roost -printf '%p %C@\\n' | sort; md5sum /var/lib/dpkg/status
                  ps -e -o pid= -o comm= | grep -vE ' (sshd.*|sh.*|ps|grep|exe)$' || true")
     }
 }
 
-/// Debian's package of BIRD, which has a service. It is downloaded once.
+/// Returns the path of Debian's BIRD package, an example of a package that installs a service. The download is cached.
 fn bird_package() -> String {
     let script = "cd \"$0\"; [ -e bird2.deb ] || { apt-get -qq download bird2; mv bird2_*.deb bird2.deb; }";
     let folder = env!("CARGO_TARGET_TMPDIR");

@@ -1,4 +1,4 @@
-//! Installing Roost: over SSH, by cloud-init and as a Debian package; and how it fits in with systemd and shells.
+//! Tests installing Roost over SSH, with cloud-init and as a Debian package, and its integration with systemd and shells.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -13,14 +13,14 @@ mod vm;
 use lab::{Output, TestCommand, Window, command_line::words};
 use std::{process::Command, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The same for downloads and emulated machines.
+/// The timeout for steps that download packages or run in an emulated machine.
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 const WINDOW: Window = Window { columns: 200, rows: 50 };
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// A program on this machine.
+/// Builds a command that runs a program on the host.
 fn host_command(argv: &[&str]) -> TestCommand {
     let mut command = Command::new(argv[0]);
     command.args(&argv[1..]);

@@ -1,4 +1,4 @@
-//! `server add`, `check` and `delete` against a real sshd. One machine goes through its whole life.
+//! Tests `server add`, `server check` and `server delete` against a real sshd, taking one machine through its whole lifecycle.
 
 use crate::{
     WINDOW, assert_printed, cloud_init,
@@ -81,7 +81,7 @@ fn nothing_happens_without_consent(fixture: &Fixture) {
     );
 }
 
-/// Puts a program in the way that, once, kills the whole session it runs in.
+/// Installs a wrapper for `program` that kills its whole SSH session the first time `condition` holds, and then removes itself.
 fn disconnect_at(fixture: &Fixture, program: &str, condition: &str) {
     let script = format!(
         "#!/bin/sh\n{condition} || exec /usr/bin/${{0##*/}} \"$@\"\nrm $0\npid=$PPID\n\
@@ -94,7 +94,7 @@ fn disconnect_at(fixture: &Fixture, program: &str, condition: &str) {
 fn interrupt_each_step(fixture: &Fixture) {
     for (program, condition, step) in [
         ("ln", "true", "cannot mask"),
-        // Within the package's own postinst, so dpkg dies too.
+        // `ucf` runs in the package's postinst script, so dpkg is killed too.
         ("ucf", "true", "cannot install bird2"),
         ("cat", "[ $# = 0 -a -z \"$DPKG_MAINTSCRIPT_NAME\" ] && head -c 99999", "cannot copy"),
         ("flock", "[ -e /usr/local/bin/roost ]", "cannot join"),
@@ -102,14 +102,14 @@ fn interrupt_each_step(fixture: &Fixture) {
         disconnect_at(fixture, program, condition);
         assert_printed(&fixture.server(ADD).stdin(PASSWORD).run().assert_code(8), &[step, "was lost", "again"]);
     }
-    // The manager records the server, and the machine cannot keep the answer.
+    // The manager records the server, but the machine cannot save the join response.
     fixture.sh("mkdir /var/lib/roost/config.json.new");
     assert_printed(
         &fixture.server("add s2 asked@box -y --sudo-password-stdin").stdin(PASSWORD).run().assert_code(1),
         &["cannot join", "config.json"],
     );
     assert_eq!(fixture.lab.server_views().len(), 2);
-    // It joins, and the daemon cannot start.
+    // The join succeeds, but the daemon cannot start.
     fixture.sh("rmdir /var/lib/roost/config.json.new; touch /var/lib/roost/log");
     assert_printed(&fixture.server(ADD).stdin(PASSWORD).run().assert_code(1), &["interrupted join", "/var/lib/roost/log"]);
     fixture.sh("rm /var/lib/roost/log");

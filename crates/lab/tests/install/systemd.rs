@@ -1,4 +1,4 @@
-//! What the daemon tells systemd.
+//! Tests the daemon's readiness and watchdog notifications to systemd.
 
 use crate::TIMEOUT;
 use lab::{Lab, binary, eventually};

@@ -1,11 +1,11 @@
-//! Bare Debian systems with their own kernels and systemd, in a virtual machine.
+//! Tests installation on minimal Debian systems in a virtual machine, with their own kernel and systemd.
 
 use crate::{LONG_TIMEOUT, REPOSITORY, TIMEOUT, host_command, words};
 use lab::{Background, Client, Lab, OUTSIDE, Requests, TestCommand, Vm, binary, eventually};
 use std::{fs, path::Path};
 
 const ADDRESS: &str = "10.200.0.100";
-/// Lists whatever is named after Roost: files, interfaces, cgroups, mounts and processes.
+/// A script that lists all files, interfaces, cgroups, mounts and processes with `roost` in their name.
 const FIND_LEFTOVERS: &str = "find /etc /usr /var/lib /run /sys/class/net /sys/fs/cgroup -name '*roost*'; \
                       grep -h roost /proc/mounts /proc/[0-9]*/comm || true";
 
@@ -16,7 +16,8 @@ struct DebianVm {
 }
 
 impl DebianVm {
-    /// Boots it, with a cable to the sandbox's switch. Its second disk holds `tiny.tar` and these revisions of the package.
+    /// Boots a VM that is connected to the sandbox's underlay network. Its second disk holds `tiny.tar` and the given revisions
+    /// of the Roost package.
     fn boot(release: &str, revisions: &[&str]) -> Self {
         let parts = format!("{}/debian-{release}", env!("CARGO_TARGET_TMPDIR"));
         host_command(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release]).run().assert_code(0);
@@ -65,7 +66,7 @@ impl DebianVm {
     }
 }
 
-/// Builds the Debian package of the binary under test in a folder, and returns its path.
+/// Builds the Debian package of the binary under test in a directory, and returns the package's path.
 pub fn build_package(folder: &Path, revision: &str, compression: &str) -> String {
     let build = host_command(&[
         &format!("{REPOSITORY}/dist/debian/build"),
@@ -126,7 +127,7 @@ fn install_upgrade_and_purge(release: &str) {
     let [container, daemon] = processes();
 
     let load = Requests::start_with(&debian.lab.netns(OUTSIDE), |_| {
-        // Leaves the emulated processor time for the upgrade.
+        // Pause between requests, to leave the emulated CPU time for the upgrade.
         std::thread::sleep(std::time::Duration::from_millis(100));
         Client::get(format!("{ADDRESS}:8080").parse().unwrap()).map(Some).map_err(|error| error.to_string())
     });

@@ -1,9 +1,10 @@
-//! Backends and other names of managed services that do not exist.
+//! Tests that managed services reject references to backends and other names that do not exist.
 
 use crate::{assert_rejected, cluster, curl, ok, start_backend};
 use lab::Lab;
 
-/// Needs the web server `ws` with the site `other.example`, the balancers `nginx` and `haproxy`, and their backend `a`.
+/// Checks that unknown backend names are rejected. Requires the web server `ws` with the site `other.example`, the load balancers
+/// `nginx` and `haproxy`, and their backend `a`.
 pub fn check_validation(lab: &Lab) {
     ok(lab, "create --name shop --network-alias store tiny /bin/true");
     ok(lab, "service add shop orders 80");

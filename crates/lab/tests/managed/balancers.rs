@@ -1,4 +1,4 @@
-//! HAProxy and Nginx as load balancers.
+//! Tests HAProxy and Nginx as load balancers.
 
 use crate::{TIMEOUT, assert_rejected, certificate, cluster, curl, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, Requests, eventually, is_long};
@@ -46,7 +46,7 @@ fn create_balancer(lab: &Lab, engine: &str) {
     assert!(curl(lab, &format!("{URL}cgi-bin/env")).contains(&format!("X_FORWARDED_FOR={}", external_address(lab))));
 }
 
-/// The address of clients outside the cluster.
+/// Returns the IP address of the external client.
 pub fn external_address(lab: &Lab) -> String {
     let route = lab.exec_on(OUTSIDE, &words("ip route get 10.200.0.1")).run().stdout;
     words(&route).into_iter().skip_while(|word| *word != "src").nth(1).unwrap().to_owned()
@@ -63,7 +63,7 @@ fn check_backend_updates(lab: &Lab) {
     ok(lab, "delbackends lb a.app:80");
     for count in [1, if is_long() { 20 } else { 6 }, 3] {
         ok(lab, &format!("scalejob web {count}"));
-        // The command has returned, so the balancer has followed.
+        // `scalejob` returns only after the load balancer has been updated, so there is no need to wait.
         assert_eq!(pages(lab, URL, 150).len(), count);
     }
     let a = lab.container("a").address.unwrap();
@@ -81,7 +81,7 @@ fn check_backend_updates(lab: &Lab) {
 
 fn check_settings(lab: &Lab, modes: [&str; 2]) {
     let asking = constant_requests(lab);
-    // Only DNS knows the first name, and nobody the second.
+    // The first name is an alias that exists only in DNS. The second does not exist at all.
     ok(lab, "addbackends lb also.internal:80 nobody.internal:80 --allow-missing");
     eventually(TIMEOUT, "a name is resolved", || pages(lab, URL, 30).contains(&"a".to_owned()));
     ok(lab, "delbackends lb also.internal:80 nobody.internal:80");
@@ -102,7 +102,7 @@ fn check_settings(lab: &Lab, modes: [&str; 2]) {
     assert!(is_served(&first));
     ok(lab, &format!("setlb lb cert {second}"));
     assert!(is_served(&second) && !is_served(&first));
-    // An intermediate certificate is garbage.
+    // Append a corrupt intermediate certificate to the chain.
     let broken = crate::file(lab, "broken.crt");
     std::fs::write(
         &broken,
@@ -142,7 +142,7 @@ fn check_invalid_input(lab: &Lab) {
 fn check_tcp_mode(lab: &Lab) {
     lab.ok(&["run", "-d", "--name", "s1:echo", "tiny", "/bin/sh", "-c", "exec nc -ll -p 7 -e busybox od -An -tu1 -j16 -N4"]);
     ok(lab, "addlb haproxy s1 -n raw --tcp --port 7 -p 7 --proxy-protocol -b echo.app:7");
-    // The client's address is in these bytes of the header.
+    // The backend prints the bytes of the PROXY protocol header that hold the client's address.
     assert_eq!(words(&curl(lab, "telnet://10.200.0.1:7")).join("."), external_address(lab));
     ok(lab, "dellb raw lb");
 }

@@ -1,16 +1,17 @@
-//! Managed services in images that have BusyBox's tools and no bash, as images based on Alpine do.
+//! Tests managed services in images that have only BusyBox's tools and no bash, like images based on Alpine.
 
 use crate::{TIMEOUT, assert_rejected, cluster, curl, databases::check_lifecycle, file, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually};
 use std::fs;
 
-/// Replaces every tool that BusyBox has, removes the other shells, and gives nogroup the number that it has on Alpine.
+/// A script that makes an image resemble Alpine: it replaces every tool that BusyBox provides, removes the other shells and gives
+/// `nogroup` Alpine's group id.
 const CONVERT: &str = "for tool in $(busybox --list); do \
         [ $tool = busybox ] || { busybox rm -f /usr/bin/$tool /usr/sbin/$tool && busybox ln -s busybox /usr/bin/$tool; }; \
     done && rm -f /usr/bin/bash /usr/bin/dash /usr/bin/mawk /usr/bin/install && \
     sed -i s/^nogroup:x:65534:/nogroup:x:65533:/ /etc/group";
 
-/// A cluster in which the images of these apps have only BusyBox's tools.
+/// Starts a cluster in which the images of these apps have only BusyBox's tools.
 fn busybox_cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = cluster(servers, apps);
     let folder = file(&lab, "busybox");

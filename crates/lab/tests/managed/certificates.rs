@@ -1,4 +1,5 @@
-//! Certificates as users have them, and international host names, on Nginx sites, Nginx balancers and HAProxy.
+//! Tests the certificate formats that users supply, and internationalised host names, on Nginx sites, Nginx load balancers and
+//! HAProxy.
 
 use crate::{assert_rejected, cluster, curl, file, ok, start_backend, words};
 use lab::{Lab, OUTSIDE};
@@ -6,10 +7,10 @@ use serde_json::json;
 use std::fs;
 
 const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1";
-/// `bücher.example`.
+/// The Punycode form of `bücher.example`.
 const HOST: &str = "xn--bcher-kva.example";
 
-/// Something that serves HTTPS: its published port, and the command line that gives it a file with a certificate.
+/// An HTTPS frontend under test: its published port, and the command line that installs a new certificate file.
 struct Frontend {
     port: u16,
     renew: &'static str,
@@ -21,7 +22,7 @@ const FRONTENDS: [Frontend; 3] = [
     Frontend { port: 9443, renew: "lb set haproxy cert" },
 ];
 
-/// Replaces each `@` by the lab's folder.
+/// Replaces each `@` with the path of the lab's directory.
 fn expand_paths(lab: &Lab, line: &str) -> String {
     line.replace('@', &format!("{}/", lab.files().display()))
 }
@@ -34,14 +35,14 @@ fn cat(lab: &Lab, names: &str) -> String {
     words(names).iter().map(|name| fs::read_to_string(file(lab, name)).unwrap()).collect()
 }
 
-/// Makes `name.crt` and `name.key`, and `name.pem` with the key and the whole chain in reverse order.
+/// Creates `name.crt` and `name.key`, and `name.pem` with the key and the whole chain in reverse order.
 fn issue(lab: &Lab, name: &str, flags: &str) {
     let site = format!("-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{HOST} -CA @mid.crt -CAkey @mid.key");
     openssl(lab, &format!("req -x509 -nodes -days 9 -subj /CN={name} -keyout @{name}.key -out @{name}.crt {site} {flags}"));
     fs::write(file(lab, &format!("{name}.pem")), cat(lab, &format!("root.crt mid.crt {name}.key {name}.crt mid.crt"))).unwrap();
 }
 
-/// A web server and both balancers with the certificate `first`, which each got in another form.
+/// Starts a web server and both kinds of load balancer with the certificate `first`, supplied to each in a different format.
 fn start_frontends() -> Lab {
     let lab = cluster(1, &["nginx", "haproxy"]);
     start_backend(&lab, "run -d --name a tiny");
@@ -66,7 +67,7 @@ fn start_frontends() -> Lab {
     lab
 }
 
-/// Asserts that a client which trusts only the root gets this certificate, and then its issuer.
+/// Asserts that a client that trusts only the root CA receives the certificate `name`, followed by its issuer.
 #[track_caller]
 fn assert_serves(lab: &Lab, front: &Frontend, name: &str) {
     let algorithms = "ed448:ed25519:ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:RSA-PSS+SHA256:rsa_pss_pss_sha256";
@@ -146,7 +147,7 @@ fn check_sites(lab: &Lab) {
     ok(lab, &format!("hosts delete bücher.example --file {hosts}"));
 }
 
-/// A client of the API gets the same conversions and warnings, and a key in the certificate's field is never shown.
+/// Checks that an API client gets the same conversions and warnings, and that a key in the certificate field is never shown.
 fn check_api(lab: &Lab) {
     let put = |sites: serde_json::Value| {
         let mut spec = lab.json(&["webserver", "show", "ws"])["spec"].clone();
@@ -184,7 +185,7 @@ fn every_accepted_key_type_completes_a_handshake_on_every_engine() {
             assert_serves(lab, front, name);
         }
     }
-    // Only the engine itself can tell that an Ed448 key belongs to another certificate.
+    // Only the proxy itself can detect that an Ed448 key belongs to another certificate.
     issue(lab, "other", "-newkey ed448");
     for front in &FRONTENDS {
         assert_rejected(

@@ -1,4 +1,4 @@
-//! Floating IPs.
+//! Tests floating IPs and their failover.
 
 use crate::{TIMEOUT, assert_rejected, cluster, curl, ok, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually, is_long};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const ADDRESS: &str = "10.200.0.100";
 
-/// Those of s2 and s3 that have an address.
+/// Returns which of the servers s2 and s3 currently have `address`.
 fn holders(lab: &Lab, address: &str) -> Vec<&'static str> {
     ["s2", "s3"]
         .into_iter()
@@ -85,7 +85,7 @@ fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     assert_rejected(lab, &[("delvip pair", 4, "roost lb delete pair")]);
     let typo = ok(lab, "addbackends pair job:wbe:80 --allow-missing");
     assert!(typo.stderr.contains("takes no requests now: there is no job wbe"), "{typo}");
-    // Its server lives, and its balancer accepts nothing.
+    // Leave s2 running, but make its load balancer drop all connections.
     let pid = lab.container("pair-s2").pid.unwrap();
     let deaf = "table ip t { chain c { type filter hook input priority 0; tcp dport 80 drop; }; }";
     lab.exec_on("s2", &["nsenter", &format!("--net=/proc/{pid}/ns/net"), "nft", deaf]).run().assert_code(0);

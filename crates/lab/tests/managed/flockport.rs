@@ -1,4 +1,4 @@
-//! Flockport's own description of its managed services: each command line in order, and what the text says it does.
+//! Runs the command lines from Flockport's description of its managed services in order, and checks their documented effects.
 
 use crate::{Login, TIMEOUT, certificate, cluster, curl, curl_on, file, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually};
@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs};
 const TEXT: &str = include_str!("seed/managed.txt");
 const HOSTS: &str = "127.0.0.1\tlocalhost";
 
-/// Servers and containers at the addresses of the text.
+/// Starts a cluster with servers and containers at the addresses that Flockport's text uses.
 fn start_example_cluster() -> Lab {
     let lab = cluster(3, &["keepalived", "haproxy", "nginx", "postgresql", "mariadb"]);
     for (server, third) in [("s1", 4), ("s2", 5), ("s3", 7)] {
@@ -30,13 +30,13 @@ fn start_example_cluster() -> Lab {
 fn every_flockport_command_line_works_as_documented() {
     let lab = &start_example_cluster();
     let [cert, key] = certificate(lab, "own", "DNS:mywordpress.org,DNS:myminio.org");
-    // What the text only assumes: files, and names that are taken from the lists.
+    // Maps the text's placeholders to real values: certificate files, and generated names that are read from the list commands.
     let mut real = BTreeMap::from([("cert", cert), ("key", key)]);
     let lines: Vec<&str> = TEXT.lines().filter_map(|line| line.strip_prefix("flockport ")).collect();
     assert_eq!(lines.len(), 29);
     for line in lines {
         if line.ends_with("-n ha1") {
-            // The text begins anew here, and its web server will want port 80 of s1.
+            // The text starts a new example here, whose web server needs port 80 of s1.
             ok(lab, &format!("dellb {}", real.remove("ha1").unwrap()));
         }
         let meant =
@@ -103,7 +103,7 @@ fn check_failover(lab: &Lab) {
     ["wordpress", "c2"].iter().for_each(|name| drop(ok(lab, &format!("pub {name} 8080:80"))));
     let page = || curl(lab, "--connect-timeout 1 http://192.168.122.100:8080/");
     assert_eq!(page(), "wordpress");
-    // With it goes the manager.
+    // Killing s1 also kills the manager, so the failover must work without it.
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     eventually(TIMEOUT, "s2 answers", || page() == "c2");
     lab.sandbox(&["start", "s1"]).run().assert_code(0);

@@ -1,11 +1,11 @@
-//! Roost on servers that are configured unlike the machine that built it: NSS modules, and apt's sources and settings.
+//! Tests Roost on servers whose NSS modules, apt sources and apt settings differ from those of the build machine.
 
 use crate::{TIMEOUT, certificate, file, ok, words};
 use lab::{Lab, Output, RootFs, TestCommand, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, net::TcpListener, process::Command, time::Duration};
 
-/// The longest time to make an image from packages.
+/// The timeout for building an image from packages.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 const BASE: &str = "packages/debian:bookworm";
 
@@ -21,7 +21,7 @@ __attribute__((constructor)) static void mark(void) {
 }
 "#;
 
-/// Runs a script on s1, in the test's folder. Its mounts are s1's alone.
+/// Runs a script on s1, in the lab's directory. Any mounts that it creates are visible only on s1.
 #[track_caller]
 fn on_server(lab: &Lab, script: &str) -> Output {
     lab.exec_on("s1", &["sh", "-ec", &format!("cd {}\n{script}", lab.files().display())]).timeout(TIMEOUT).run().assert_code(0)
@@ -62,7 +62,7 @@ fn no_nss_module_is_loaded_and_the_names_of_this_machine_resolve() {
         let _pull = lab.command(&["image", "pull", &image]).start();
         eventually(TIMEOUT, &format!("the agent connects to {name}"), || listener.accept().is_ok());
     }
-    // The client finds its settings through the user database when HOME is not set.
+    // Without `HOME`, the client looks up its home directory in the user database, which must not load NSS modules either.
     on_server(lab, &format!("env -u HOME {} ls", lab::binary().display()));
     let marks = fs::read_to_string(file(lab, "marks")).unwrap();
     assert!(marks.contains("getent") && !marks.contains("roost"), "{marks}");
@@ -79,7 +79,8 @@ fn the_daemon_logs_the_signal_that_ended_a_process() {
     });
 }
 
-/// Starts `mirror.py`, and configures s1 as a Debian 13 cloud server that reaches only this mirror. It also has a third party's source.
+/// Starts `mirror.py`, and configures s1 like a Debian 13 cloud server that can reach only this mirror, through a proxy. The
+/// server also gets a third-party apt source.
 fn start_proxied_mirror(lab: &Lab) -> lab::Background {
     let [certificate, key] = certificate(lab, "mirror", "DNS:mirror.example.org");
     let upstream =
@@ -90,7 +91,7 @@ fn start_proxied_mirror(lab: &Lab) -> lab::Background {
     python.arg(format!("/proc/{}/ns/net", lab.init_pid("s1")));
     let mirror = TestCommand::new(python).start();
     eventually(TIMEOUT, "the proxy listens", || mirror.stdout().contains("listening"));
-    // The last two lines turn off the sandbox's way out and the tests' cache of base systems.
+    // The script's last two lines disable the sandbox's external network and the tests' cache of base systems.
     let script = r#"mkdir -p apt/sources.list.d apt/apt.conf.d apt/auth.conf.d vendor empty
         printf 'https://down.example.org/debian\nhttps://mirror.example.org/debian\n' > apt/mirrors
         printf 'Types: deb\nURIs: mirror+file:///etc/apt/mirrors\nSuites: trixie trixie-updates\nComponents: main\n' > apt/sources.list.d/a.sources
@@ -125,7 +126,7 @@ fn a_balancer_is_made_through_a_proxy_and_a_broken_base_is_replaced() {
     assert_eq!(inside("grep -rlsE '(proxy|mirror)-password' /etc /var /run /root /tmp || true"), "");
     assert!(!made.to_string().contains("-password"), "{made}");
 
-    // A Dockerfile cannot ask for the server's settings by itself.
+    // A user's Dockerfile cannot mount the secret that holds the server's apt settings.
     let dockerfile = "FROM probe\nRUN --mount=type=secret,id=roost-server-apt.0 test ! -e /run/roost-apt\n";
     lab.command(&words("build - -t curious")).stdin(dockerfile).timeout(TIMEOUT).run().assert_code(0);
 

@@ -1,4 +1,4 @@
-//! The kernel as a load balancer.
+//! Tests `l4` load balancers, which run in the kernel.
 
 use crate::{assert_rejected, balancers::external_address, cluster, curl, ok, pages, start_backend};
 use lab::is_long;

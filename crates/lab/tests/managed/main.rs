@@ -1,4 +1,4 @@
-//! Managed services on real HAProxy, Nginx, MariaDB, PostgreSQL and keepalived.
+//! Tests of managed services, using real HAProxy, Nginx, MariaDB, PostgreSQL and keepalived.
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
@@ -21,27 +21,28 @@ mod webserver;
 use lab::{Lab, OUTSIDE, Output, command_line::words};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Serves a page with the host name at the ports 80, 9000 and 9425, and the variables of a request at /cgi-bin/env.
+/// A backend's shell script. It serves its host name on ports 80, 9000 and 9425, and each request's CGI variables at
+/// `/cgi-bin/env`.
 const BACKEND_SCRIPT: &str = r#"mkdir -p /srv/cgi-bin /srv/api; hostname | busybox tee /srv/index.html > /srv/api/index.html
     printf '#!/bin/sh\necho "Content-Type: text/plain"; echo; busybox env' > /srv/cgi-bin/env; busybox chmod +x /srv/cgi-bin/env
     httpd -p 9000 -h /srv; httpd -p 9425 -h /srv; exec httpd -f -p 0.0.0.0:80 -h /srv"#;
 
-/// A cluster with the images of these apps.
+/// Starts a cluster and imports the images of these apps.
 fn cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = Lab::with_tiny(servers);
     apps.iter().for_each(|app| lab.import_app_image(app));
     lab
 }
 
-/// Types a line that must succeed.
+/// Runs a `roost` command line with a long timeout and asserts that it exits with 0.
 #[track_caller]
 fn ok(lab: &Lab, line: &str) -> Output {
     lab.command(&words(line)).timeout(TIMEOUT * 3).run().assert_code(0)
 }
 
-/// Each line is refused with its exit code and its words, and the records of managed services stay as they were.
+/// Asserts that each command line fails with its exit code and error text, and that no managed service is changed.
 #[track_caller]
 fn assert_rejected(lab: &Lab, table: &[(&str, i32, &str)]) {
     let revision = || ok(lab, "events").stdout.matches("made or changed").count();
@@ -53,7 +54,7 @@ fn assert_rejected(lab: &Lab, table: &[(&str, i32, &str)]) {
     assert_eq!(revision(), before);
 }
 
-/// Starts backends with `run -d --name a` or `addjob --name a`, and what else stands in the line.
+/// Starts HTTP backends. `line` is a `run` or `addjob` command line without a program, such as `run -d --name a tiny`.
 #[track_caller]
 fn start_backend(lab: &Lab, line: &str) {
     let (verb, rest) = line.split_once(' ').unwrap();
@@ -61,7 +62,7 @@ fn start_backend(lab: &Lab, line: &str) {
         .concat());
 }
 
-/// What curl prints, run outside the cluster.
+/// Runs `curl` on the external client and returns its standard output followed by its standard error.
 fn curl(lab: &Lab, line: &str) -> String {
     curl_on(lab, OUTSIDE, line)
 }
@@ -71,12 +72,12 @@ fn curl_on(lab: &Lab, server: &str, line: &str) -> String {
     format!("{}{}", out.text(), out.stderr)
 }
 
-/// A file that goes with the lab.
+/// Returns the path of a file in the lab's temporary directory.
 fn file(lab: &Lab, name: &str) -> String {
     lab.files().join(name).display().to_string()
 }
 
-/// Makes a self-signed certificate, and gives its file and that of its key.
+/// Creates a self-signed certificate and returns the paths of the certificate and its key.
 fn certificate(lab: &Lab, name: &str, subject: &str) -> [String; 2] {
     let [certificate, key] = ["crt", "key"].map(|end| file(lab, &format!("{name}.{end}")));
     let line = format!(
@@ -87,13 +88,13 @@ fn certificate(lab: &Lab, name: &str, subject: &str) -> [String; 2] {
     [certificate, key]
 }
 
-/// The different pages that so many requests get, sorted.
+/// Sends `count` requests and returns the distinct response bodies, sorted.
 fn pages(lab: &Lab, url: &str, count: usize) -> Vec<String> {
     let all = curl(lab, &format!("-H Connection:close {url}?[1-{count}]"));
     all.lines().map(str::to_owned).collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
 
-/// A user of a database, at an address.
+/// The credentials and target for connecting to a database instance.
 #[derive(Clone, Copy)]
 struct Login<'a> {
     engine: &'a str,
@@ -104,7 +105,7 @@ struct Login<'a> {
 }
 
 impl Login<'_> {
-    /// The engine's own client on a server, with these statements as its input.
+    /// Builds a command that runs `mysql` or `psql` on a server, with `sql` as its input.
     fn client(&self, lab: &Lab, server: &str, sql: &str) -> lab::TestCommand {
         let (Self { user, database, .. }, address) = (self, lab.container(self.instance).address.unwrap());
         let (variable, line) = match self.engine {

@@ -1,16 +1,17 @@
-//! Jobs are upgraded, rolled back and scaled down under load, and no request fails or stalls.
+//! Tests that no request fails or stalls while jobs are upgraded, rolled back and scaled down under load.
 
 use crate::{TIMEOUT, cluster, ok, words};
 use lab::{Client, Lab, OUTSIDE, Requests, RootFs, eventually};
 use std::{net::SocketAddr, sync::mpsc, time::Duration};
 
 const HOST: &str = "shop.example";
-/// Requests that run at the same time, on each port.
+/// The number of concurrent clients for each port.
 const CLIENTS: usize = 4;
-/// The balancers' connect timeout. A request that was sent to a removed instance takes at least this long.
+/// The load balancers' connect timeout. A request that was sent to a removed instance takes at least this long.
 const STALL: Duration = Duration::from_secs(2);
 
-/// Adds the job `web`, whose three instances take `seconds` for a request. Their stop kills them, so they finish no request after it.
+/// Adds the job `web`, whose three instances each take `seconds` to answer a request. Stopping an instance kills it at once, so
+/// any request in flight would fail.
 fn add_job(lab: &Lab, seconds: &str, options: &str) {
     let page = format!("#!/bin/sh\nsleep {seconds}\nprintf 'Content-Type: text/plain\\r\\n\\r\\n%s' \"$VERSION\"\n");
     lab.import("app", RootFs::tiny().dir("srv/cgi-bin").program("srv/cgi-bin/index.cgi", page.as_bytes()));
@@ -22,8 +23,8 @@ fn add_job(lab: &Lab, seconds: &str, options: &str) {
     );
 }
 
-/// Runs the commands while clients ask these ports of s1. No request may fail, and on no port may one take more than ten times the median.
-/// Returns the versions that answered.
+/// Runs the commands while clients send requests to these ports of s1, and returns the versions that responded. Asserts that no
+/// request fails or takes more than ten times its port's median.
 fn run_under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
     let (sender, receiver) = mpsc::channel();
     let start = |port: u16| {
@@ -63,7 +64,8 @@ fn wait_until_drained(lab: &Lab) {
     });
 }
 
-/// Nginx repeats a failed GET on another backend, so only its log shows that it still had a stopped instance.
+/// Asserts that Nginx logged no upstream error. Nginx retries a failed GET on another backend, so only its log shows that it
+/// still used a stopped instance.
 fn assert_no_upstream_error(lab: &Lab, container: &str) {
     let log = ok(lab, &format!("logs {container}"));
     let errors: Vec<&str> = log.stdout.lines().chain(log.stderr.lines()).filter(|line| line.contains("upstream")).collect();
@@ -124,7 +126,7 @@ fn a_slow_balancer_is_waited_for_and_one_that_hangs_blocks_no_rollout() {
     add_job(lab, "0.15", "--drain-timeout 1m");
     add_site(lab, "job:web:8000");
     assert_eq!(run_under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
-    // The workers go on with the old backends while their master process is stopped.
+    // While Nginx's master process is stopped, its workers keep using the old backends.
     let master = lab.container("ws").pid.unwrap();
     let signal = |name: &str| lab.exec_on("s1", &words(&format!("kill -{name} {master}"))).run().assert_code(0);
     signal("STOP");

@@ -1,4 +1,4 @@
-//! What travels, what stays, and what is refused.
+//! Tests which data a container transfer copies, what it leaves on the source, and which transfers are rejected.
 
 use crate::{
     MEGABYTE, fails, ok, random_bytes, script, server_and_state, stored_paths, tree, volume_dir, wait_for_transfer,
@@ -9,7 +9,7 @@ use std::{fs, path::PathBuf};
 
 #[test]
 fn containers_move_with_all_their_files() {
-    // Images are copied to three servers, so one lacks them.
+    // Images are replicated to three servers, so with four servers one lacks the image.
     let lab = Lab::up(4);
     let root = RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", "::respawn:/bin/sleep 600\n");
     lab.import("tiny", root);
@@ -101,7 +101,7 @@ fn a_cancelled_move_leaves_nothing(lab: &Lab) {
     ok(lab, "transfer cancel app");
     assert_eq!((wait_until_ended(lab).id, stored_paths(lab, "s2")), (first.id, vec![]));
 
-    // The volumes are on a disk of their own, which is too small.
+    // Give the target a separate disk for volumes that is too small for the move.
     let volumes = "/var/lib/roost/agent/volumes";
     lab.exec_on("s2", &["mount", "-t", "tmpfs", "-o", "size=4m", "small", volumes]).run().assert_code(0);
     fails(lab, "move app s2", 7, "the disk is nearly full");
@@ -124,7 +124,8 @@ fn a_container_that_fails_on_the_target_comes_back(lab: &Lab) {
     lab.fails(&["show", "renamed"], 3);
 }
 
-/// Every server has the base layer by now, which is larger than a megabyte.
+/// Checks that a move sends only the image layers that the target lacks. Every server already has the base layer, which is larger
+/// than a megabyte.
 fn only_missing_layers_are_sent(lab: &Lab) {
     let layer = MEGABYTE / 4;
     fs::write(volume_dir(lab, "s3", "runs").join("layer"), random_bytes(layer)).unwrap();
@@ -136,7 +137,7 @@ fn only_missing_layers_are_sent(lab: &Lab) {
         <[_; 1]>::try_from(["s1", "s2", "s4"].into_iter().filter(|server| !has(*server)).collect::<Vec<_>>()).ok()
     })[0];
     script(lab, "create s3:thin thick", "sleep 600");
-    // The container keeps its image although the name means another one.
+    // The container keeps its image even after the tag is moved to another one.
     ok(lab, "tag tiny thick");
     let received = || {
         let table = fs::read_to_string(format!("/proc/{}/net/dev", lab.init_pid(lacking))).unwrap();

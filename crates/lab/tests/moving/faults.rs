@@ -1,4 +1,4 @@
-//! Moves under writes, while parts of the cluster are killed.
+//! Tests moving a container that is writing, while parts of the cluster are killed.
 
 use crate::{
     MEGABYTE, TIMEOUT, ok, random_bytes, script, server_and_state, stored_paths, tree, volume_dir, wait_for_transfer,
@@ -9,8 +9,8 @@ use lab::{Background, Lab, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, io::Write as _, process::Command, time::Duration};
 
-/// Counts on from its volume, and tells each number to a directory that all servers see. A lost write or a second writer repeats
-/// a number there. It does not end while the test holds it.
+/// A script that continues a counter stored in its volume, and also appends each number to a file that all servers share. A lost
+/// write or a second writer shows as a repeated number there. It does not exit while `/test/Stopping` exists.
 const COUNTER: &str = "trap stop=1 TERM; n=$(tail -n 1 /data/count); while [ -z $stop ] || [ -e /test/Stopping ]; do \
     n=$((n+1)); echo $n >>/data/count; echo $n >>/test/count; echo >/data/t$n; rm -f /data/t$((n-1)); sleep 0.1; done";
 
@@ -97,9 +97,9 @@ fn is_counter_running(lab: &Lab, server: &str) -> bool {
     lab.processes(server).iter().any(|process| process.argv.contains(&COUNTER.to_owned()))
 }
 
-/// Begins a move, and returns when it is in a state. A file of that state's name keeps it there.
+/// Starts a move and returns once it has reached `state`. A file named after the state holds the move there.
 fn start_move_and_hold(lab: &Lab, to: &str, state: State) -> Background {
-    // The source waits in its stop so that only the target fails its health check.
+    // Hold the source in `Stopping` first, so that the `Starting` file fails only the target's health check.
     let hold = |state: State| lab.files().join(format!("{state:?}"));
     if matches!(state, State::Stopping | State::Starting) {
         fs::write(hold(State::Stopping), "").unwrap();
@@ -113,7 +113,7 @@ fn start_move_and_hold(lab: &Lab, to: &str, state: State) -> Background {
     wait_for_transfer(lab, "the point is reached", |view| match state {
         _ if view.to.as_str() != to => false,
         State::Copying => view.progress.sent.0 > 2 * MEGABYTE,
-        // Cleaning is too short to be hit. From here on, it is all that is left.
+        // `Cleaning` is too short to observe. Once the downtime is recorded, it is the only step left.
         State::Cleaning => view.down.is_some(),
         state => view.state == state,
     });
@@ -143,11 +143,11 @@ fn move_with_fault(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Vi
     wait_until_ended(lab)
 }
 
-/// The worst case: all data is in one file that keeps changing, so the last round reads all of it.
+/// Tests the worst case: all data is in one file that keeps changing, so the last round must read all of it.
 #[test]
 fn a_large_file_moves_under_writes() {
     let (lab, megabytes) = (Lab::with_tiny(3), if lab::is_long() { 2048 } else { 24 });
-    // Each write also goes to a twin outside the cluster.
+    // Each write also goes to a reference copy outside the cluster.
     let writer = format!(
         "trap stop=1 TERM; while [ -z $stop ]; do sleep 0.02; [ -e /test/go ] || continue; at=$(((RANDOM*32768+RANDOM)%{})); \
          for f in /data/big /test/big; do echo $at | dd of=$f bs=4k seek=$at conv=notrunc 2>/dev/null; done; echo >>/test/go; done",

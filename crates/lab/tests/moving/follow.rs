@@ -1,4 +1,4 @@
-//! `image outdated` and `job set --follow`, with Debian's registry.
+//! Tests `image outdated` and `job set --follow` against Debian's registry.
 
 use crate::{TIMEOUT, fails, ok, script, words};
 use api::{
@@ -69,7 +69,7 @@ fn a_job_follows_its_tag_and_does_not_retry_what_was_rolled_back() {
     let asked = |method: &str| registry.stdout().matches(&format!("\"{method} /v2/team/web/manifests/")).count();
     let (heads, gets) = (asked("HEAD"), asked("GET"));
 
-    // A name that was not pulled is followed in the cluster. No registry is asked about it.
+    // A tag that was not pulled is followed within the cluster, without contacting any registry.
     ok(&lab, &format!("tag {WEB} local"));
     ok(&lab, "create lone local -- /bin/true");
     assert_eq!(freshness(&lab, "lone"), Freshness::Current);

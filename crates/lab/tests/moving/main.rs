@@ -1,4 +1,4 @@
-//! `move`, `push` and `pull` of containers, and jobs that follow their image.
+//! Tests `move`, `push` and `pull` of containers, and jobs that follow their image's tag.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -15,11 +15,11 @@ use lab::{
 };
 use std::{fs, io::Read as _, path::PathBuf, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const MEGABYTE: u64 = 1 << 20;
 
-/// The server and the state of a container: `s2 running`.
+/// Returns a container's server and state, for example `s2 running`.
 fn server_and_state(lab: &Lab, name: &str) -> String {
     let view = lab.container(name);
     format!("{} {}", view.server.unwrap(), view.state)
@@ -29,7 +29,7 @@ fn volume_dir(lab: &Lab, server: &str, name: &str) -> PathBuf {
     lab.server_dir(server).join("lib/agent/volumes").join(name)
 }
 
-/// The volumes, writable layers and logs on a server, including hidden ones.
+/// Returns the paths of all volumes, writable layers and logs on a server, including hidden ones.
 fn stored_paths(lab: &Lab, server: &str) -> Vec<PathBuf> {
     let folders = ["agent/volumes", "pods", "pod-logs"].map(|folder| lab.server_dir(server).join("lib").join(folder));
     let mut all: Vec<_> = folders.iter().flat_map(fs::read_dir).flatten().map(|entry| entry.unwrap().path()).collect();
@@ -43,7 +43,8 @@ fn random_bytes(bytes: u64) -> Vec<u8> {
     content
 }
 
-/// Waits until the newest transfer is so. The manager may be away meanwhile.
+/// Waits until the newest transfer satisfies `predicate`, and returns it. Tolerates the manager being unavailable in the
+/// meantime.
 #[track_caller]
 fn wait_for_transfer(lab: &Lab, what: &str, predicate: impl Fn(&TransferView) -> bool) -> TransferView {
     let newest = || serde_json::from_str::<Vec<TransferView>>(&lab.roost(&words("transfer list -o json")).stdout).ok()?.pop();

@@ -1,4 +1,4 @@
-//! A tree with everything that copies tend to lose, and a description to compare trees by.
+//! Creates a file tree with every attribute that copying tends to lose, and describes trees so that they can be compared.
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use sha2::{Digest as _, Sha256};
@@ -34,13 +34,13 @@ pub fn fill(top: &Path) {
     let bytes = |numbers: &[u32]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<u8>>();
     xattr::set(at("program"), "security.capability", &bytes(&[0x0200_0001, 0x400, 0, 0, 0])).unwrap();
     xattr::set(at("program"), "user.note", b"\0\xff").unwrap();
-    // Owner, user 1000, group, mask and others, each with its permissions in the upper half.
+    // ACL entries for the owner, user 1000, the group, the mask and others. Each has its permissions in the upper 16 bits.
     let acl = bytes(&[2, 0x7_0001, !0, 0x6_0002, 1000, 0x5_0004, !0, 0x7_0010, !0, 0x20, !0]);
     xattr::set(at("shared"), "system.posix_acl_default", &acl).unwrap();
     xattr::set(at("sparse"), "system.posix_acl_access", &acl).unwrap();
 }
 
-/// A line for each entry.
+/// Returns one line for each file below `top`, with its metadata, extended attributes and content hash.
 pub fn describe(top: &Path) -> Vec<String> {
     let (mut lines, mut first, mut open) = (Vec::new(), HashMap::new(), vec![PathBuf::new()]);
     while let Some(name) = open.pop() {

@@ -1,13 +1,13 @@
-//! Networks whose routes are told: a router outside leads to their containers, and what tells the routes comes back when it was killed.
+//! Tests BGP networks: an external router learns the routes to their containers, and BIRD is restarted if it is killed.
 
 use crate::custom_networks::{assert_connected, members, run_httpd};
 use lab::{Background, Lab, OUTSIDE, eventually};
 use std::{net::Ipv4Addr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The address of whoever is outside, on the link that the servers are on.
+/// Returns the external client's address on the servers' subnet.
 fn external_address(lab: &Lab) -> Ipv4Addr {
     let addresses = lab.exec_on(OUTSIDE, &["hostname", "-I"]).run().assert_code(0);
     let servers = lab.address("s1").to_string();
@@ -15,7 +15,7 @@ fn external_address(lab: &Lab) -> Ipv4Addr {
     addresses.text().split_whitespace().find(|address| address.starts_with(network)).unwrap().parse().unwrap()
 }
 
-/// A router outside the cluster, as people have them: BIRD with a configuration of their own.
+/// Starts BIRD on the external client, acting as a user's own router that peers with both servers.
 fn start_router(lab: &Lab, own: Ipv4Addr) -> Background {
     let neighbour = |server: &str| {
         let address = lab.address(server);
@@ -55,7 +55,7 @@ fn an_external_router_reaches_only_the_networks_that_peer_with_it() {
     assert_ne!(lab.curl(&format!("http://{}/", address("shut1"))).code, 0, "nobody has told the router of it");
     let told = || lab.exec_on("s1", &["ip", "route", "show", "203.0.113.0/24"]).run().stdout;
     eventually(TIMEOUT, "servers learn what the router leads to", || told().contains(&own.to_string()));
-    // Those who are in another network go no way around by the router or the server's own address.
+    // Containers in other networks cannot bypass isolation through the router or the server's own address.
     let other = address("open2");
     run_httpd(&lab, "s1:alone", &[]);
     for from in ["alone", "shut1"] {

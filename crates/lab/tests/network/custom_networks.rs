@@ -1,9 +1,10 @@
-//! Networks beside the cluster's own: made, joined, left, deleted, refused; and containers in one reach each other whatever happens.
+//! Tests networks other than the default one: creating, joining, leaving and deleting them, invalid input, and connectivity after
+//! faults.
 
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const HTTPD: [&str; 7] = ["tiny", "/bin/httpd", "-f", "-p", "80", "-h", "/www"];
 
@@ -11,7 +12,7 @@ pub fn run_httpd(lab: &Lab, name: &str, more: &[&str]) {
     lab.ok(&[&["run", "-d", "--stop-timeout", "300ms", "--name", name], more, &HTTPD].concat());
 }
 
-/// Whether packets of a container come to another and back, by its name or address.
+/// Returns whether the container `from` can ping `to`, which is a name or an address.
 pub fn reaches(lab: &Lab, from: &str, to: &str) -> bool {
     lab.roost(&["exec", from, "ping", "-c", "1", "-W", "2", to]).code == 0
 }
@@ -21,7 +22,7 @@ fn address(lab: &Lab, container: &str, network: &str) -> String {
     leases.iter().find(|lease| lease.network.as_str() == network).unwrap().address.to_string()
 }
 
-/// Everybody of a network reaches everybody else by name and address.
+/// Asserts that every member of a network reaches every other member, by name and by address.
 pub fn assert_connected(lab: &Lab, network: &str, members: &[String]) {
     for from in members {
         for to in members.iter().filter(|to| *to != from) {
@@ -37,7 +38,7 @@ pub fn members(network: &str) -> Vec<String> {
     (1..=3).map(|number| format!("{network}{number}")).collect()
 }
 
-/// Those that connect servers.
+/// The network types that span servers.
 const TYPES: [&str; 4] = ["vxlan", "routed", "bgp", "wireguard"];
 
 #[test]
@@ -155,7 +156,7 @@ fn network_check_finds_the_broken_hop() {
     assert!(found.code == 1 && found.stdout.contains("udp") && found.stdout.contains("4789"), "{found}");
     on_s2("nft flush table ip fw");
     on_s2("nft add chain ip fw through { type filter hook forward priority 0; policy drop; }");
-    // An agent looks for other firewalls when it starts, and seldom afterwards.
+    // Restart the agent, because it scans for other firewalls at start-up and only rarely afterwards.
     lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
     eventually(TIMEOUT, "the chain is named", || check(&[]).stdout.contains("table ip fw, chain through"));
     assert!(

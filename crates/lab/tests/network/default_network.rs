@@ -1,20 +1,22 @@
-//! The cluster's own network, by each way there is between servers: containers reach each other and the world, and clients reach them.
+//! Tests the default network with the WireGuard, routed and BGP types: containers reach each other and external hosts, and
+//! clients reach the containers.
 
 use crate::custom_networks::run_httpd;
 use lab::{Lab, OUTSIDE, RootFs, eventually, network::frames::Link};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &[u8] = b"the-quick-brown-fox";
-/// UDP ports of plain tunnels and of encrypted links, as they stand in packets.
+/// The UDP ports of VXLAN and WireGuard, in network byte order.
 const PORTS: [[u8; 2]; 2] = [4789_u16.to_be_bytes(), 51820_u16.to_be_bytes()];
 
 fn can_fetch(lab: &Lab, from: &str, to: &str) -> bool {
     lab.roost(&["exec", from, "--", "/bin/wget", "-q", "-O", "-", &format!("http://{to}/secret")]).code == 0
 }
 
-/// What passes on the link between servers meanwhile: frames with the secret in them, and those to each port.
+/// Captures the traffic between servers during `work`. Returns the number of frames that contain the secret, of VXLAN frames and
+/// of WireGuard frames.
 fn count_frames(lab: &Lab, work: impl FnOnce()) -> [usize; 3] {
     let wire = Link::open(&lab.netns("s1"), "eth0");
     work();
@@ -24,8 +26,8 @@ fn count_frames(lab: &Lab, work: impl FnOnce()) -> [usize; 3] {
     [read, port(PORTS[0]), port(PORTS[1])]
 }
 
-/// A cluster of this type, and what was heard while a container asked one on the other server, and while a client outside asked for a job
-/// that runs on both.
+/// Checks a cluster whose default network has this type. Returns the frame counts for a request between containers on different
+/// servers, and for external requests to a job that runs on both servers.
 fn check_network_type(network: &str) -> [[usize; 3]; 2] {
     let lab = Lab::up_with(2, &["--network", network]);
     lab.import("tiny", RootFs::tiny());

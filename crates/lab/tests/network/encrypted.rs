@@ -1,14 +1,15 @@
-//! Encrypted networks: nobody between the servers reads them, what carries them comes back when it was killed, and goes with the last one.
+//! Tests encrypted networks: traffic between servers is unreadable, the WireGuard process is restarted if it is killed, and the
+//! link is removed with the last encrypted network.
 
 use crate::custom_networks::{assert_connected, members, run_httpd};
 use lab::{Lab, eventually, network::frames::Link};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "the-quick-brown-fox";
-/// UDP port of encrypted links, as it stands in packets.
+/// WireGuard's UDP port, in network byte order.
 const PORT: [u8; 2] = 51820_u16.to_be_bytes();
 
 fn contains_bytes(frame: &[u8], text: &[u8]) -> bool {
@@ -19,13 +20,14 @@ fn write_secret_script() -> String {
     format!("for i in $(seq 1000); do echo {SECRET}; done > /www/secret")
 }
 
-/// What passes between servers while a container gets a page of another: whether the page can be read, and how many frames were encrypted.
+/// Captures the traffic between servers while `from` fetches a page from `to`. Returns whether the page was readable, and the
+/// number of encrypted frames.
 fn capture_fetch(lab: &Lab, [from, to]: [&str; 2]) -> (bool, usize) {
     let wire = Link::open(&lab.netns("s1"), "eth0");
     let page = lab.ok(&["exec", from, "--", "/bin/wget", "-q", "-O", "-", &format!("http://{to}/secret")]);
     assert_eq!(page.stdout.matches(SECRET).count(), 1000);
     let frames = wire.drain();
-    // Behind the headers of Ethernet and IPv4 is that of UDP: from, to.
+    // Byte 23 is the IPv4 protocol (17 is UDP), and bytes 36 and 37 are the UDP destination port.
     let encrypted = frames.iter().filter(|frame| frame.get(36..38) == Some(&PORT[..]) && frame[23] == 17).count();
     (frames.iter().any(|frame| contains_bytes(frame, SECRET.as_bytes())), encrypted)
 }

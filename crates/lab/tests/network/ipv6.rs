@@ -1,4 +1,4 @@
-//! IPv6 beside IPv4: on every type of network, between networks, to the world, and against forged packets.
+//! Tests dual-stack IPv6: on every network type, between networks, to external hosts, and against forged packets.
 
 use crate::{TIMEOUT, custom_networks::run_httpd};
 use lab::{
@@ -82,7 +82,7 @@ fn the_default_network_can_have_ipv6() {
     eventually(TIMEOUT, "the server is back", || pings(&lab, "one", "far") && connects(&lab, "one", other));
 }
 
-/// A frame with an ICMPv6 message to all nodes.
+/// Builds a frame with an ICMPv6 message to the all-nodes multicast address.
 fn icmp(link: &Link, from: Ipv6Addr, kind: u8, body: &[u8]) -> Vec<u8> {
     let length = u8::try_from(4 + body.len()).unwrap();
     let mut packet =
@@ -93,7 +93,7 @@ fn icmp(link: &Link, from: Ipv6Addr, kind: u8, body: &[u8]) -> Vec<u8> {
     frame([0x33, 0x33, 0, 0, 0, 1], link.mac, 0x86dd, &packet)
 }
 
-/// A router advertisement that is good for half an hour.
+/// Builds a router advertisement with a lifetime of 30 minutes.
 fn advertisement(link: &Link, from: &str) -> Vec<u8> {
     icmp(link, from.parse().unwrap(), 134, &[64, 0, 7, 8, 0, 0, 0, 0, 0, 0, 0, 0])
 }
@@ -107,7 +107,7 @@ fn the_server_keeps_its_default_route_and_containers_use_it() {
         OUTSIDE,
         &format!("{enable}; for a in fe80::1 2001:db8::1 2001:db8:7::1; do ip address add $a/64 dev ul0 nodad; done"),
     );
-    // A neighbour that does not say it is a router loses its routes.
+    // Enable forwarding so that the external host identifies as a router. Otherwise the server would drop the routes through it.
     shell(&lab, OUTSIDE, "echo 1 > /proc/sys/net/ipv6/conf/all/forwarding");
     shell(&lab, "s1", &format!("{enable}; ip address add 2001:db8::2/64 dev eth0 nodad"));
     let router = Link::open(&lab.netns(OUTSIDE), "ul0");

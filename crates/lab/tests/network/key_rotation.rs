@@ -1,4 +1,5 @@
-//! WireGuard keys are rotated on request and by age. Connections survive, also when agents and the manager fail in the middle.
+//! Tests rotation of WireGuard keys, on request and by age. Connections must survive, even if agents and the manager fail during
+//! a rotation.
 
 use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
@@ -8,12 +9,13 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SLEEP: [&str; 2] = ["/bin/sleep", "600"];
 const KEY_FILE: &str = "/var/lib/roost/wireguard/roost-wg.key";
 
-/// Three servers, with a container of an encrypted network on s2 and on s3. Gives the address of the one on s3.
+/// Starts three servers, with one container in an encrypted network on s2 and one on s3. Also returns the address of the
+/// container on s3.
 fn cluster() -> (Lab, Ipv4Addr) {
     let lab = Lab::with_tiny(3);
     lab.ok(&["network", "add", "safe", "--type", "wireguard"]);
@@ -24,7 +26,7 @@ fn cluster() -> (Lab, Ipv4Addr) {
     (lab, address)
 }
 
-/// Both ends of a TCP connection between the two containers.
+/// Opens a TCP connection between the two containers and returns both ends.
 fn connect(lab: &Lab, address: Ipv4Addr) -> [TcpStream; 2] {
     let listener = lab.container_netns("s3", &SLEEP).run(|| TcpListener::bind((address, 0)).unwrap());
     let near =
@@ -75,7 +77,7 @@ fn keys_are_rotated_on_request_and_by_age_under_an_open_connection() {
 fn a_rotation_keeps_connectivity_when_the_manager_and_servers_fail() {
     let (lab, address) = cluster();
     let (connection, before) = (connect(&lab, address), keys(&lab));
-    // A mount point cannot be replaced, which holds the rotation just before the switch.
+    // Turn the key file into a mount point, which cannot be replaced. This holds the rotation just before the key switch.
     lab.exec_on("s2", &["mount", "--bind", KEY_FILE, KEY_FILE]).run().assert_code(0);
     lab.ok(&["network", "rotate", "s2", "--detach"]);
     eventually(TIMEOUT, "s2 tries to switch", || lab.json(&["server", "show", "s2"]).to_string().contains("key rotation:"));
@@ -85,7 +87,7 @@ fn a_rotation_keeps_connectivity_when_the_manager_and_servers_fail() {
     lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
     lab.exec_on("s2", &["umount", "--lazy", KEY_FILE]).run().assert_code(0);
     eventually(TIMEOUT, "s2 switches", || !lab.server_dir("s2").join("lib/wireguard/roost-wg.next").exists());
-    // The interface gets the key a moment after the file.
+    // The interface gets the new key shortly after the key file is replaced.
     std::thread::sleep(Duration::from_millis(500));
     assert_alive(&connection);
     drop(connection);

@@ -1,4 +1,5 @@
-//! Networks on a physical interface: containers are hosts of the LAN, and the servers stay as they are.
+//! Tests networks on a physical interface: containers become hosts on the LAN, and the servers' own addresses and routes do not
+//! change.
 
 use crate::{
     TIMEOUT,

@@ -1,4 +1,4 @@
-//! Containers reach each other and are reached: across servers, through published ports, with the client's own address.
+//! Tests container networking: traffic across servers, published ports, and preservation of the client's address.
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
@@ -21,10 +21,10 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A web server that writes down who asks.
+/// The command of a web server that logs each client's address.
 const HTTPD: [&str; 8] = ["--", "/bin/httpd", "-f", "-vv", "-p", "80", "-h", "/www"];
 
 fn run_httpd(lab: &Lab, name: &str, more: &[&str]) {
@@ -49,7 +49,7 @@ fn pods_reach_each_other_with_packets_of_full_size() {
             let script = format!("wget -q -O - http://{address}/big | wc -c");
             let fetch = ["exec", &format!("on-{from}"), "--", "/bin/sh", "-c", &script];
             assert_eq!(lab.ok(&fetch).text(), (8192 * 1024).to_string(), "{from} to {to}");
-            // The largest packet that must get through whole: the link's own size less the headers of IP and ICMP.
+            // The largest ping payload that must arrive unfragmented is the MTU minus the IP and ICMP headers.
             let mtu: u32 =
                 lab.ok(&["exec", &format!("on-{from}"), "--", "/bin/cat", "/sys/class/net/eth0/mtu"]).text().parse().unwrap();
             let size = (mtu - 28).to_string();
@@ -114,7 +114,7 @@ fn a_jobs_port_is_on_every_server_and_routes_to_every_instance() {
             seen.len() == 2
         });
     }
-    // Also where the port's server is not the instance's.
+    // Each instance sees the client's real address, even when the request arrived at another server.
     for instance in ["web/1", "web/2"] {
         let out = lab.ok(&["logs", instance]);
         let log = out.stdout + &out.stderr;
@@ -138,7 +138,7 @@ fn a_jobs_port_is_changed_without_restarting_its_instances() {
         lab.servers().iter().filter(|server| http_get(&lab, OUTSIDE, (lab.address(server), port).into()).is_ok()).count()
     };
     assert_eq!(open(8080), 2);
-    // To a port that nobody listens on, and back; to another port of the servers, and back.
+    // Switch to an unused container port and back, then to another server port and back.
     for (former, next, works) in
         [("8080:80", "8080:81", 0), ("8080:81", "8080:80", 2), ("8080:80", "8081:80", 0), ("8081:80", "8080:80", 2)]
     {
@@ -177,7 +177,8 @@ fn ports_are_published_and_unpublished_individually() {
     ports_in_use_on_the_server_are_rejected(&lab);
 }
 
-/// Ports of Roost's own, and those that programs of a server have: refused with who has them, and nothing has changed.
+/// Checks that publishing a port used by Roost or by a program on the server is rejected, that the error names the owner, and
+/// that nothing changes.
 fn ports_in_use_on_the_server_are_rejected(lab: &Lab) {
     let sleep = ["--", "/bin/sleep", "600"];
     let _web = lab.exec_on("s2", &["/bin/busybox", "httpd", "-f", "-p", "9100"]).start();
@@ -199,7 +200,7 @@ fn ports_in_use_on_the_server_are_rejected(lab: &Lab) {
     }
     assert_eq!(lab.containers(), before);
     assert_eq!(page().text(), "404");
-    // With a choice it goes where the port is free; and from then on it is taken there.
+    // Without a fixed server, the container is placed where the port is free. Other programs there can then no longer bind it.
     lab.ok(&[&["run", "-d", "--stop-timeout", "300ms", "-p", "9100:80", "elsewhere", "tiny"], &HTTPD[..]].concat());
     assert_eq!(lab.container("elsewhere").server.unwrap().as_str(), "s1");
     assert_eq!(http_get(lab, OUTSIDE, (lab.address("s1"), 9100).into()).unwrap(), "tiny\n");

@@ -1,10 +1,11 @@
-//! A server with many networks makes only the change that a start waits for, and repairs the rest afterwards.
+//! Tests a server with many networks. It applies only the change that a container's start needs, and repairs the other networks
+//! afterwards.
 
 use crate::custom_networks::run_httpd;
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine, and shorter than the pause of a server on which nothing changes.
+/// A timeout that is generous on a loaded machine, but shorter than the resync interval of an idle server.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]

@@ -1,12 +1,13 @@
-//! Servers behind NAT: they reach the others over WireGuard, and each other through a relay.
+//! Tests servers behind NAT. They reach the other servers over WireGuard, and each other through a relay.
 
 use crate::custom_networks::{assert_connected, members, run_httpd};
 use lab::{Lab, OUTSIDE, RootFs, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine, and shorter than a WireGuard session.
+/// A timeout that is generous on a loaded machine, but shorter than a WireGuard session.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The router masquerades with random ports, and lets no connection in, not even from its other inner network.
+/// The NAT router's nftables rules. It masquerades with random ports and drops all inbound connections, even from its other inner
+/// network.
 const ROUTER: &str = r#"table ip router {
   chain out { type nat hook postrouting priority srcnat; ip saddr 172.16.0.0/16 masquerade random; }
   chain in { type filter hook forward priority filter; ip daddr 172.16.0.0/16 ct state new drop; }
@@ -16,7 +17,8 @@ fn shell(lab: &Lab, on: &str, script: &str) {
     lab.exec_on(on, &["sh", "-ec", script]).run().assert_code(0);
 }
 
-/// Three servers, of which s2 moves behind the router with its own address, and s3 joins from there with the router's.
+/// Starts three servers and moves two behind the NAT router. s2 stays a member, with a private address. s3 joins from behind the
+/// router, so the manager sees the router's address.
 fn cluster(network: &str) -> Lab {
     let lab = Lab::up_with(3, &["--network", network]);
     lab.command_on("s3", &["leave"]).run().assert_code(0);
@@ -28,7 +30,7 @@ fn cluster(network: &str) -> Lab {
             format!("ip address flush eth0; ip address add 172.16.{n}.2/24 dev eth0; ip route add default via 172.16.{n}.1");
         shell(&lab, &format!("s{n}"), &own);
     }
-    // The bridge has the MAC address of one of its ports, so it may have another now.
+    // The bridge takes its MAC address from one of its ports, so removing ports may have changed it.
     shell(&lab, "s1", "ip neighbour flush dev eth0");
     lab.command_on("s3", &["join", lab.ok(&["token", "create"]).text(), "--name", "s3"]).run().assert_code(0);
     eventually(TIMEOUT, "both are known to be behind NAT", || lab.ok(&["network", "keys"]).stdout.matches(" yes ").count() == 2);

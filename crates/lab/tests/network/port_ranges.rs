@@ -1,4 +1,5 @@
-//! Ranges of thousands of published ports. Threads of the test listen in the containers' networks and answer with their name and port.
+//! Tests ranges of thousands of published ports. Test threads listen in the containers' network namespaces and reply with their
+//! name and port.
 
 use super::TIMEOUT;
 use lab::{
@@ -15,7 +16,7 @@ use std::{
 
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Answers TCP connections and UDP datagrams at these ports until the test ends.
+/// Replies to TCP connections and UDP datagrams on these ports until the test ends.
 fn listen(netns: &Netns, name: &str, ports: &[u16]) {
     for &port in ports {
         let any = (Ipv4Addr::UNSPECIFIED, port);
@@ -37,7 +38,7 @@ fn tcp_reply(from: &Netns, address: Ipv4Addr, port: u16) -> Option<String> {
     stream.read_to_string(&mut text).ok().map(|_| text)
 }
 
-/// A client that keeps its source port, so that all its datagrams are one tracked flow.
+/// Returns a UDP client that keeps its source port, so that conntrack sees all its datagrams as one flow.
 fn udp_flow(from: &Netns, address: Ipv4Addr, port: u16) -> impl Fn() -> Option<String> + use<> {
     let socket = from.run(|| UdpSocket::bind("0.0.0.0:0").unwrap());
     socket.connect(SocketAddr::from((address, port))).unwrap();
@@ -54,7 +55,7 @@ fn wait_for_reply(expected: &str, request: impl Fn() -> Option<String>) {
     eventually(TIMEOUT, expected, || request().as_deref() == Some(expected));
 }
 
-/// Starts a container or job on s1 that sleeps for `seconds`, and returns its network.
+/// Starts a container or job on s1 that sleeps for `seconds`, and returns its network namespace.
 fn start(lab: &Lab, line: &str, seconds: &str) -> Netns {
     ok(lab, &format!("{line} --stop-timeout 0 -- /bin/sleep {seconds}"));
     lab.container_netns("s1", &["/bin/sleep", seconds])
@@ -87,7 +88,7 @@ fn ranges_are_published_as_one_rule_each() {
     shown_as_ranges(&lab);
     overlaps_are_refused(&lab);
 
-    // A flow that never pauses follows its port to the next container.
+    // A continuously active UDP flow must be redirected when its port is published by another container.
     ok(&lab, "unpublish a 65000-65535/udp");
     eventually(TIMEOUT, "the flow ends", || early().is_none());
     wait_for_reply("a 49152", udp_flow(&outside, s1, 49_152));

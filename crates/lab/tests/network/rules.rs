@@ -1,10 +1,10 @@
-//! Rules between networks: who connects to whom, from every kind of network to every other, on one server and on two.
+//! Tests rules between networks, for each pair of network types, on one server and across two.
 
 use crate::custom_networks::run_httpd;
 use lab::{Lab, eventually};
 use std::time::Duration;
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn address(lab: &Lab, container: &str) -> String {
@@ -12,7 +12,7 @@ fn address(lab: &Lab, container: &str) -> String {
     one.leases.first().map_or_else(|| one.address.unwrap().to_string(), |lease| lease.address.to_string())
 }
 
-/// Whether a page of one comes to another, which nobody waits for when it does not.
+/// Returns whether the container `from` can open a TCP connection to `to` within one second.
 fn connects(lab: &Lab, from: &str, to: &str, port: &str) -> bool {
     lab.roost(&["exec", from, "--", "/bin/sh", "-c", &format!("echo | nc -w 1 {to} {port}")]).code == 0
 }
@@ -21,7 +21,7 @@ fn pings(lab: &Lab, from: &str, to: &str) -> bool {
     lab.roost(&["exec", from, "ping", "-c", "1", "-W", "1", to]).code == 0
 }
 
-/// A container on each of two servers in each of these networks.
+/// Starts two servers, each with one container in each of these networks.
 fn cluster(networks: &[&str]) -> Lab {
     let lab = Lab::with_tiny(2);
     for network in networks {

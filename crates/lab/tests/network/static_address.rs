@@ -1,4 +1,4 @@
-//! `roost ip set`: another address for a container that exists.
+//! Tests `roost ip set`, which changes the address of an existing container.
 
 use crate::{
     TIMEOUT,

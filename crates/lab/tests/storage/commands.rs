@@ -1,4 +1,4 @@
-//! Docker's volume commands, mounts, wrong input, schedules, and snapshots of containers with their volumes.
+//! Tests Docker's volume commands, mounts, invalid input, snapshot schedules, and snapshots of containers with their volumes.
 
 use crate::{TIMEOUT, details, drivers::IDLE, fails, ok, script, snapshots, volume_dir};
 use lab::{Lab, eventually, eventually_some};
@@ -71,7 +71,7 @@ fn subpaths_stay_inside(lab: &Lab) {
 }
 
 fn a_container_is_restored_with_its_volumes(lab: &Lab) {
-    // It appends to three files in turn, so their sizes differ by at most one at any moment.
+    // The script appends to three files in turn, so their sizes differ by at most one at any moment.
     let writer =
         "trap exit TERM; [ -e /n ] || while :; do echo >>/a/n; echo >>/b/n; echo >>/n; sleep 0.002; done; sleep 9999 & wait";
     script(lab, "run -d -v a:/a -v b:/b s1:app tiny", writer);
@@ -89,7 +89,7 @@ fn a_container_is_restored_with_its_volumes(lab: &Lab) {
 }
 
 fn scheduled_snapshots_are_taken_and_expire(lab: &Lab) {
-    // There is no schedule yet, and nothing else changes in the cluster.
+    // This command must return even though it changes nothing: there is no schedule to remove, and the cluster is otherwise idle.
     ok(lab, "snapshot schedule app --every 0");
     ok(lab, "volume snapshot data mine");
     ok(lab, "volume set data --snapshot-every 1s --snapshot-expire 1s");
@@ -98,7 +98,7 @@ fn scheduled_snapshots_are_taken_and_expire(lab: &Lab) {
     for (name, first) in ["data", "a"].map(|name| (name, eventually_some(TIMEOUT, "one is taken", || scheduled(name)))) {
         eventually(TIMEOUT, "it is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
     }
-    // Each snapshot freezes the container for a moment, and commands wait for its end.
+    // Each snapshot freezes the container briefly, and `exec` must wait for that instead of failing.
     let snapshotting = lab.command(&crate::words("snapshot app during --volumes")).start();
     (0..20).for_each(|_| drop(ok(lab, "exec app true")));
     snapshotting.wait(TIMEOUT).assert_code(0);

@@ -1,15 +1,16 @@
-//! Copies with a declared loss: fail-over, its refusal, and the lease that keeps a second writer out.
+//! Tests volumes with copies and an RPO: failover, when it is rejected, and the lease that prevents a second writer.
 
 use crate::{TIMEOUT, details, fails, ok, rounds, script, snapshots, tree, volume_dir, words};
 use lab::{Lab, eventually, eventually_some};
 use nix::sys::signal::Signal;
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
-/// Writes the time to its volume, and then to a log that all servers see, with its own start and the last time that it found.
+/// A script that keeps appending the current time to its volume. It also appends a line to a log that all servers share, with its
+/// start time, the last time that it found in the volume at start, and the current time.
 const WRITER: &str = "trap exit TERM; found=$(tail -n 1 /data/times); me=$EPOCHREALTIME; while :; do \
     now=$EPOCHREALTIME; echo $now >>/data/times; echo $me ${found:-0} $now >>/test/log; sleep 0.1; done";
 
-/// One run of the writer, in seconds since 1970.
+/// One run of the writer: its start, the last time that it found in the volume, and its last write, all in Unix seconds.
 #[derive(Clone, Copy, Debug)]
 struct WriterRun {
     began: f64,
@@ -27,7 +28,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// The writer changes its user first, as database images do. That clears a parent-death signal.
+    /// Starts a cluster with a replicated volume and its writer. The writer first changes its user, as database images do, which
+    /// clears the parent-death signal.
     fn new(add: &str, lease: u8, rpo: u8) -> Self {
         let lab = Lab::with_tiny(3);
         fs::write(lab.files().join("writer"), WRITER).unwrap();
@@ -43,7 +45,7 @@ impl Fixture {
         Self { lab, lease: lease.into() }
     }
 
-    /// Fails if two runs have ever overlapped.
+    /// Returns the writer's runs from the shared log, and asserts that no two overlap.
     fn runs(&self) -> Vec<WriterRun> {
         let (mut runs, log) = (Vec::<WriterRun>::new(), fs::read_to_string(self.lab.files().join("log")).unwrap());
         for line in log.split_inclusive('\n').filter(|line| line.ends_with('\n')) {
@@ -65,7 +67,7 @@ impl Fixture {
         self.lab.sandbox(&[verb, server]).run().assert_code(0);
     }
 
-    /// Waits until it writes, and a server other than the manager has a fresh copy. Returns the holder.
+    /// Waits until the writer is writing and a server other than the manager has a fresh copy. Returns the volume's holder.
     fn wait_until_copied(&self) -> String {
         let since = now();
         eventually(TIMEOUT, "it writes", || self.runs().last().unwrap().last > since);
@@ -77,7 +79,7 @@ impl Fixture {
         holder
     }
 
-    /// Waits for the next run, and returns the one before with it.
+    /// Waits for a run that started after `since`, and returns the previous run and that one.
     fn wait_for_takeover(&self, since: f64) -> [WriterRun; 2] {
         eventually_some(TIMEOUT, "it runs again", || self.runs().last_chunk().copied().filter(|[_, next]| next.began > since))
     }
@@ -90,7 +92,7 @@ fn a_copy_takes_over_from_a_holder_that_is_killed() {
     for round in rounds(20) {
         let holder = fixture.wait_until_copied();
         fails(lab, "volume failover data --accept-loss 1h", 4, "may still be writing");
-        // Each kill comes at another time after the last copy.
+        // Vary the delay between the last copy and the kill from round to round.
         std::thread::sleep(Duration::from_millis(300 + round * 14_000 / rounds(20).end));
         let killed = now();
         fixture.fault("kill", &holder);
@@ -113,7 +115,8 @@ fn a_copy_takes_over_from_a_holder_that_is_killed() {
 fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     let fixture = Fixture::new("--driver dir", 4, 8);
     let (lab, holder) = (&fixture.lab, fixture.wait_until_copied());
-    // Copies pass through the manager, so they grow old while it is stopped. The writer goes on by the promise of the other server.
+    // Copies pass through the manager, so they become stale while it is stopped. The writer continues, because the other server
+    // keeps promising not to take over.
     let (manager, paused) = (lab.roost_process("s1", "manager").unwrap(), now());
     manager.signal(Signal::SIGSTOP);
     eventually(TIMEOUT, "it writes beyond its lease", || fixture.runs().last().unwrap().last > paused + fixture.lease + 1.0);
@@ -140,7 +143,7 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     fixture.runs();
 }
 
-/// Partitions end before, around and after the end of the lease. The simulation in `api` has thousands more.
+/// Tests partitions that heal before, around and after the lease expires. The simulation in `api` covers thousands more.
 #[test]
 fn partitions_never_give_two_writers() {
     let (fixture, mut rng) = (Fixture::new("--driver dir", 4, 60), lab::Rng(base::env::seed()));

@@ -1,4 +1,4 @@
-//! One suite for the local drivers, on each kind of disk that they treat differently.
+//! Runs one test suite for the local volume drivers, on each file system that they treat differently.
 
 use crate::{TIMEOUT, details, fails, ok, script, snapshots, tree, volume_dir};
 use lab::{Lab, eventually};
@@ -6,12 +6,12 @@ use std::{fs, os::unix::fs::MetadataExt as _, path::PathBuf};
 
 pub const IDLE: &str = "trap exit TERM; sleep 9999 & wait";
 
-/// Runs a script on a server.
+/// Runs a script on a server, in the agent's state directory.
 pub fn shell_on(lab: &Lab, server: &str, script: &str) -> String {
     lab.exec_on(server, &["sh", "-ec", &format!("cd /var/lib/roost/agent; {script}")]).run().assert_code(0).stdout
 }
 
-/// All that a server keeps of volumes.
+/// Returns the paths of all volume data on a server, including the entries of `.store`.
 pub fn stored_paths(lab: &Lab, server: &str) -> Vec<PathBuf> {
     let entries = ["", ".store"].into_iter().flat_map(|folder| fs::read_dir(volume_dir(lab, server, folder))).flatten();
     entries.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with(".store")).collect()
@@ -55,7 +55,7 @@ fn check_driver(lab: &Lab, flags: &str) {
     assert_eq!([stored_paths(lab, "s1"), stored_paths(lab, "s2")].concat(), Vec::<PathBuf>::new());
 }
 
-/// Puts the volumes of both servers on a new file system. It ends with the sandbox.
+/// Puts the volumes of both servers on a new file system of type `kind`, which is unmounted with the sandbox.
 fn mount_new_filesystem(lab: &Lab, kind: &str) {
     for server in ["s1", "s2"] {
         shell_on(

@@ -1,4 +1,4 @@
-//! Instances stay with their data: while its holder is off, and while a move is disturbed.
+//! Tests that instances stay with their volume's data, while its holder is down and while a move suffers faults.
 
 use crate::{TIMEOUT, details, drivers::stored_paths, fails, ok, rounds, script, tree, volume_dir, words};
 use api::volume::request::VolumeDetails;
@@ -6,8 +6,8 @@ use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
 use std::fs;
 
-/// Counts on from its volume, and tells each number to a directory that all servers see. A lost write or a second writer repeats a
-/// number there. It does not end while the test holds it.
+/// A script that continues a counter stored in its volume, and also appends each number to a file that all servers share. A lost
+/// write or a second writer shows as a repeated number there. It does not exit while `/test/hold` exists.
 const COUNTER: &str = "trap stop=1 TERM; n=$(tail -n 1 /data/count); while [ -z $stop ] || [ -e /test/hold ]; do \
     n=$((n+1)); echo $n >>/data/count; echo $n >>/test/count; sleep 0.1; done";
 
@@ -53,7 +53,7 @@ fn start_counter() -> Lab {
     lab
 }
 
-/// Waits until it counts on, and checks all numbers so far.
+/// Waits for the counter to advance, and asserts that all numbers so far are strictly increasing.
 fn assert_counter_advances(lab: &Lab) {
     let told =
         || fs::read_to_string(lab.files().join("count")).unwrap_or_default().lines().flat_map(str::parse).collect::<Vec<u64>>();
@@ -69,7 +69,7 @@ fn an_instance_waits_for_the_holder_of_its_volume() {
     for round in rounds(100) {
         fault(&lab, "kill", "s2");
         if round == 0 {
-            // The next manager has never had a report from the holder.
+            // Restart the manager, so that it has never received a report from the holder.
             lab.roost_process("s1", "manager").unwrap().signal(Signal::SIGKILL);
         }
         for name in ["db/1", "lone"] {

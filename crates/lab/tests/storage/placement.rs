@@ -1,12 +1,12 @@
-//! An instance is where its volumes are, or waits for them.
+//! Tests that an instance runs on the server that has its volumes, or waits for that server.
 
 use lab::{Lab, eventually};
 use std::{fs, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often the server is lost: once, and with `ROOST_LONG` as often as is promised.
+/// Returns how many times the server is killed: once, or 50 times with `ROOST_LONG`.
 fn rounds() -> u32 {
     if lab::is_long() { 50 } else { 1 }
 }
@@ -16,7 +16,7 @@ fn bind_sources_outlive_their_container_and_are_remounted_when_replaced() {
     let lab = Lab::with_tiny(1);
     let folder = lab.files().join("own");
     let put = |text: &str| fs::create_dir(&folder).and_then(|()| fs::write(folder.join("file"), text)).unwrap();
-    // Without those of Roost's own: the first container makes a place for all.
+    // Ignore the mounts below `/run/roost`, where the first container creates a mount that all containers share.
     let mounts = || lab.exec_on("s1", &["grep", "-v", " /run/roost/", "/proc/mounts"]).run().assert_code(0).stdout;
     put("first");
     let (before, own) = (mounts(), format!("{}:/own", folder.display()));
@@ -27,7 +27,8 @@ fn bind_sources_outlive_their_container_and_are_remounted_when_replaced() {
     put("second");
     lab.ok(&["restart", "c1"]);
     assert_eq!(reads("/own/file"), "second");
-    // Of a file that is gone no directory is made, which docker's users know: the container waits until it is back.
+    // Unlike Docker, Roost does not create a directory in place of a missing bind-mounted file. The container cannot start until
+    // the file is back.
     let conf = lab.files().join("conf");
     fs::write(&conf, "early").unwrap();
     let bind = format!("{}:/etc/conf", conf.display());
@@ -80,7 +81,7 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
             lab.roost(&["exec", "db/1", "--", "/bin/cat", "/data/file"]).stdout == "mine\n"
         });
     }
-    // An upgrade has one user of the volume at a time, and finds what is in it.
+    // During an upgrade only one instance uses the volume at a time, and the new instance sees its data.
     lab.ok(&["upgradejob", "db", "-e", "A=1", "--monitor", "1s"]);
     assert_eq!(lab.ok(&["exec", "db/1", "--", "/bin/cat", "/data/file"]).stdout, "mine\n");
     let out = lab.fails(&["job", "start-empty", "db/1"], 4);

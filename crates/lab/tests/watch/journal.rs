@@ -1,4 +1,4 @@
-//! Logs in a real journald, which is also absent, stuck and restarted.
+//! Tests logging to a real journald, including when journald is absent, stuck or restarted.
 
 use crate::{TIMEOUT, host_command, ok, words};
 use lab::{Lab, Process, eventually, eventually_some};
@@ -8,7 +8,7 @@ use std::{fs, os::unix::net::UnixDatagram};
 
 const JOURNALD: &str = "/lib/systemd/systemd-journald";
 
-/// A journald that keeps everything in the server's own `/run`, and ends with the server.
+/// Starts a journald that stores everything in the server's own `/run` and exits with the server.
 fn start_journald(lab: &Lab) -> Process {
     let systemd = lab.server_dir("s1").join("run/systemd");
     fs::create_dir_all(systemd.join("journald.conf.d")).unwrap();
@@ -18,7 +18,8 @@ fn start_journald(lab: &Lab) -> Process {
     lab.processes("s1").into_iter().find(|process| process.argv == [JOURNALD]).unwrap()
 }
 
-/// The entries of the container, once this message is among them. The journal may still be busy, so it is repeated.
+/// Logs the message `last` and returns the container's journal entries once it appears. The message is logged repeatedly, because
+/// a busy journal may drop it.
 fn entries(lab: &Lab, last: &str) -> Vec<Value> {
     let folder = lab.server_dir("s1").join("run/log/journal").display().to_string();
     eventually_some(TIMEOUT, last, || {
@@ -45,7 +46,7 @@ fn lines_reach_the_journal_under_dockers_names_and_a_broken_journal_stops_nothin
     log_from_container(lab, "echo bad >&2; head -c 20000 /dev/zero | tr '\\0' x; echo");
     check_fields(lab, &entries(lab, "second"));
     journald.signal(Signal::SIGSTOP);
-    // More than the pipe and the socket hold.
+    // Write more than the pipe and the journal's socket can buffer.
     log_from_container(lab, "seq 30000");
     eventually(TIMEOUT, "its own log is whole", || ok(lab, "logs --tail 1 web/1").text() == "30000");
     journald.signal(Signal::SIGKILL);

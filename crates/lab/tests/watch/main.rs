@@ -1,4 +1,4 @@
-//! What operators watch and guard: metrics, webhooks, the journal, and the key of secrets.
+//! Tests of operational features: metrics, webhooks, journald logging, and the encryption key for secrets.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -16,15 +16,15 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{process::Command, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A command with this on its standard input.
+/// Runs a `roost` command line with `input` on its standard input.
 fn run_with_stdin(lab: &Lab, line: &str, input: &str) -> Output {
     lab.command(&words(line)).stdin(input).run()
 }
 
-/// A program of this machine.
+/// Builds a command that runs a program on the host.
 fn host_command(argv: &[&str]) -> TestCommand {
     let mut command = Command::new(argv[0]);
     command.args(&argv[1..]);
@@ -35,7 +35,7 @@ fn base64(text: &str) -> String {
     host_command(&["base64", "-w0"]).stdin(text).run().assert_code(0).stdout
 }
 
-/// Puts a record, or many with a range such as `[1-9]` in the path.
+/// Creates a resource with an API `PUT`. A curl range such as `[1-9]` in `path` creates several.
 fn put(lab: &Lab, path: &str, spec: &Value) {
     let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost/v1/{path}"));
     host_command(&[
@@ -55,7 +55,7 @@ fn put(lab: &Lab, path: &str, spec: &Value) {
     .assert_code(0);
 }
 
-/// Kills the manager or an agent, which the daemon starts again.
+/// Kills the manager or an agent and waits for it to exit. The daemon then restarts it.
 fn kill(lab: &Lab, server: &str, part: &str) {
     let process = eventually_some(TIMEOUT, part, || lab.roost_process(server, part));
     process.signal(Signal::SIGKILL);

@@ -1,4 +1,4 @@
-//! Debian's Prometheus on a cluster, with the dashboard and the alert rules that are shipped.
+//! Runs Debian's Prometheus against a cluster, and tests the dashboard and alert rules that ship with Roost.
 
 use crate::{TIMEOUT, base64, host_command, kill, ok, put, words};
 use lab::{Background, Lab, OUTSIDE, eventually, is_long};
@@ -16,7 +16,7 @@ fn write_file(lab: &Lab, name: &str, text: &str) -> String {
     lab.files().join(name).display().to_string()
 }
 
-/// How Prometheus authenticates, for discovery and for scrapes.
+/// Returns the Prometheus authentication settings for both target discovery and scrapes.
 fn credentials(lab: &Lab) -> Value {
     let token = lab.ok(&words("token create --role metrics"));
     let (ca, token) = (write_file(lab, "ca", lab.ok(&words("context ca")).text()), write_file(lab, "token", token.text()));
@@ -37,7 +37,7 @@ fn start_prometheus(lab: &Lab) -> Background {
     .start()
 }
 
-/// The values of a query's series. None: Prometheus does not answer it.
+/// Returns the value of each series that a query yields, or `None` if Prometheus gives no valid response.
 fn query(lab: &Lab, expression: &str) -> Option<Vec<f64>> {
     let url = format!("http://127.0.0.1:9090/api/v1/query?query={}", api::path::segment(expression));
     let answer: Value =
@@ -58,7 +58,7 @@ fn start_workloads(lab: &Lab) {
         format!("dd if=/dev/zero of=/dev/shm/x bs=1M count=20; ping -c 1 -s 1000 {}; while :; do :; done", lab.resolver("s2"));
     lab.ok(&[&words("run -d --name s2:busy --cpus 0.05 --memory 64M tiny /bin/sh -c")[..], &[&busy]].concat());
     ok(lab, "webhook add ops http://127.0.0.1:9/ --event image");
-    // Only its certificate matters, so its image needs no Nginx.
+    // Only this web server's certificate matters, so its image does not need Nginx.
     let (certificate, key) = wire::certificates::site::self_signed("a.example").unwrap();
     let site = json!({"backend": "job:web:80", "tls": {"certificate": certificate, "key": {"value": base64(&key)}}});
     put(lab, "webservers/front", &json!({"server": "s1", "image": {"name": "tiny"}, "sites": {"a.example": site}}));
@@ -132,7 +132,7 @@ fn series_track_removed_containers_and_lost_servers(lab: &Lab) {
     assert!(!ok(lab, "metrics s2").stdout.contains("\"busy\""));
     wait_for_series(lab, &format!("min(timestamp(up)) > {} and sum(up) == 3", base::env::now_millis() as f64 / 1e3));
     assert_eq!(query(lab, "{name='busy'}"), Some(Vec::new()), "gone at the next scrape");
-    // The new agent knows when its containers started.
+    // The restarted agent still reports its containers' original start times.
     assert_eq!(query(lab, "changes(container_start_time_seconds{roost_job='web'}[10m])"), Some(vec![0.0; 2]));
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     wait_for_series(lab, "roost_server_up{name='s2'} == 0 and on () up{instance='s2'} == 0");

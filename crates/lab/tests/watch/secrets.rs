@@ -1,4 +1,5 @@
-//! Versions of secrets, rotations of their key that are killed, and recovery. A canary is searched for at the end.
+//! Tests secret versions, key rotations that are killed midway, and key recovery. At the end, a search for a canary value checks
+//! that nothing leaked.
 
 use crate::{TIMEOUT, base64, host_command, kill, ok, put, restart_manager, run_with_stdin, words};
 use api::cluster::keyring::KeyringView;
@@ -7,7 +8,8 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use std::{fs, time::Duration};
 
-/// Its length is a multiple of 3, so its Base64 begins that of every text that it begins.
+/// A secret value that must never appear in plain text. Its length is a multiple of 3, so the Base64 of any text that starts with
+/// it also starts with its Base64.
 const CANARY: &str = "canary-51c7e0a94d3b86";
 const PASSPHRASE: &str = "canary-51c7e0a94d3b86 horse battery";
 const KEY_FILES: [(&str, &str); 3] =
@@ -17,7 +19,8 @@ fn key_files(lab: &Lab) -> [String; 3] {
     KEY_FILES.map(|(server, file)| fs::read_to_string(lab.server_dir(server).join(file)).unwrap_or_default())
 }
 
-/// Waits until a rotation has ended everywhere, with everything readable. Gives the one key.
+/// Waits until the key rotation has finished on all servers, asserting that all secrets stay readable. Returns the one remaining
+/// key.
 #[track_caller]
 fn wait_for_rotation(lab: &Lab) -> String {
     let view = || serde_json::from_str::<KeyringView>(&lab.roost(&words("secret key show -o json")).stdout).ok();
@@ -80,7 +83,7 @@ fn check_versions(lab: &Lab) {
     assert_eq!(lab.json(&words("config show site"))["spec"]["text"], "one");
 }
 
-/// Gives the keys that were replaced.
+/// Starts key rotations and kills the manager, and sometimes an agent, during each. Returns the keys that were replaced.
 fn interrupt_rotations(lab: &Lab) -> Vec<String> {
     let (rounds, secrets) = if is_long() { (40, 400) } else { (3, 60) };
     put(lab, &format!("secrets/bulk[1-{secrets}]"), &json!({"value": base64(CANARY)}));
@@ -134,7 +137,8 @@ fn check_recovery(lab: &Lab) {
     wait_for_value(lab, CANARY);
 }
 
-/// Files of the servers, arguments and environments of their processes, and answers of commands that contain one of these texts.
+/// Searches for `texts` in the servers' files, in their processes' arguments and environments, and in command output. Returns the
+/// matching paths, one per line.
 fn find_leaks(lab: &Lab, texts: &[String]) -> String {
     let lines = "secret list -o json;secret history db -o json;webhook show ops;webhook status;webhook test ops;inspect app;events;metrics;metrics s2";
     let answers: String = lines.split(';').map(|line| lab.roost(&words(line)).to_string()).collect();

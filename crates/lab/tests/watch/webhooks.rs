@@ -1,4 +1,4 @@
-//! Webhooks, with a receiver that answers each request as the test says. OpenSSL checks the signatures.
+//! Tests webhooks with a mock receiver whose responses the test controls. OpenSSL verifies the signatures.
 
 use crate::{TIMEOUT, host_command, ok, restart_manager, run_with_stdin};
 use lab::{Lab, eventually, eventually_some};
@@ -25,7 +25,8 @@ impl Receiver {
         Self { listener, secret: added.text().to_owned() }
     }
 
-    /// Takes the next request, which must be signed and about `name`, and answers it. Gives its id.
+    /// Accepts the next request, asserts that it is signed and concerns `name`, and responds with `status`. Returns the request's
+    /// webhook id.
     #[track_caller]
     fn respond(&self, name: &str, status: u16) -> String {
         let (stream, _) = eventually_some(TIMEOUT, "a request", || self.listener.accept().ok());
@@ -41,7 +42,7 @@ impl Receiver {
         assert!(at.parse::<u64>().unwrap().abs_diff(base::env::now_millis() / 1000) < 300);
         assert_eq!(serde_json::from_str::<Value>(&body).unwrap()["data"]["name"], name);
         let answer = format!("HTTP/1.1 {status} X\r\nlocation: /other\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-        // The manager that asked may have been killed.
+        // Ignore write errors, because the manager that sent the request may have been killed.
         let _ = (&stream).write_all(answer.as_bytes());
         id.to_owned()
     }

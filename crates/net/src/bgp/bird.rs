@@ -1,4 +1,4 @@
-//! BIRD, the program that speaks BGP: started where it is missing, and spoken with through its socket.
+//! Manages BIRD, the BGP daemon: starts it if it is not running, and sends it commands over its control socket.
 
 use crate::error::{Error, Result};
 use nix::unistd::User;
@@ -14,25 +14,26 @@ use std::{
     time::Duration,
 };
 
-/// Files in its directory. It is told them as they stand here: it gives up root's rights, and could not pass the directories above.
+/// The names of BIRD's files. BIRD receives them as relative paths, because it drops root privileges and then cannot traverse the
+/// parent directories.
 const CONFIG_FILE: &str = "bird.conf";
 const SOCKET_FILE: &str = "bird.ctl";
 const PID_FILE: &str = "bird.pid";
-/// Who it runs as, as its package has it.
+/// The user that BIRD runs as, which its package creates.
 const USER: &str = "bird";
-/// It answers within a millisecond. One that does not is none.
+/// The timeout for the control socket. A healthy BIRD responds within a millisecond.
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One server's BIRD.
+/// A handle to one server's BIRD daemon.
 pub struct Bird {
-    /// Where its files are: `/run/roost/bird`.
+    /// The directory for BIRD's files, such as `/run/roost/bird`.
     pub directory: PathBuf,
-    /// The program: `bird`, from the package bird2.
+    /// The path of the `bird` program, from the bird2 package.
     pub program: PathBuf,
 }
 
 impl Bird {
-    /// Has it run with this configuration, and says whether that took a change.
+    /// Ensures that BIRD runs with this configuration. Returns the number of changes, 0 or 1.
     pub fn ensure(&self, config: &str) -> Result<usize> {
         let path = self.directory.join(CONFIG_FILE);
         let is_known = fs::read_to_string(&path).is_ok_and(|known| known == config);
@@ -42,16 +43,17 @@ impl Bird {
         }
         fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory).map_err(failed("make a place for bird"))?;
         write(&path, config).map_err(failed("write what bird is told"))?;
-        // One that was told the same before has ended by itself: the routes that it left are good until the others have spoken.
+        // An unchanged configuration means that BIRD died. Restart it gracefully, so that its routes stay until the peers have
+        // announced theirs again.
         let applied = if is_there { self.send_command("configure") } else { self.start(is_known) };
         if applied.is_err() {
-            // It is told again at the next look.
+            // Delete the file, so that the next call applies the configuration again.
             let _ = fs::remove_file(&path);
         }
         applied.map(|()| 1)
     }
 
-    /// Ends it, and with it the routes that it made. None there is fine. Says whether there was one.
+    /// Stops BIRD, which withdraws its routes, and removes its files. Returns 1 if there was anything to remove, and 0 otherwise.
     pub fn stop(&self) -> Result<usize> {
         if !self.directory.exists() {
             return Ok(0);
@@ -94,7 +96,8 @@ impl Bird {
         if is_error_reply(&said) { Err(Error::BadRoutes(said)) } else { Ok(()) }
     }
 
-    /// It leaves a process of nobody behind, and ends when that has its socket.
+    /// Starts BIRD. The command forks a detached daemon, and exits once that has opened its socket. `graceful` keeps the routes
+    /// of a previous run.
     fn start(&self, graceful: bool) -> Result<()> {
         let mut command = Command::new(&self.program);
         command
@@ -114,7 +117,7 @@ impl Bird {
     }
 }
 
-/// Puts a file in the place of what is there. The directory is BIRD's: a link that it has put there is not followed.
+/// Replaces the file at `path`. BIRD owns the directory, so a symlink that it may have put there is not followed.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -127,12 +130,13 @@ fn failed(what: &'static str) -> impl Fn(io::Error) -> Error {
     move |source| Error::kernel(what, source)
 }
 
-/// Lines of an answer begin with a number of four digits, and all but the last go on with a dash.
+/// Whether `line` is the last of a reply. Reply lines start with a four-digit code, which is followed by a dash on all but the
+/// last.
 fn is_last(line: &str) -> bool {
     line.len() >= 4 && line.as_bytes()[..4].iter().all(u8::is_ascii_digit) && line.as_bytes().get(4) != Some(&b'-')
 }
 
-/// Numbers of errors begin with 8 (while it ran) and 9 (what it was told is no command).
+/// Whether a reply contains an error code. Codes of run-time errors start with 8, and codes of parse errors with 9.
 fn is_error_reply(answer: &str) -> bool {
     answer.split("; ").any(|line| line.starts_with(['8', '9']))
 }

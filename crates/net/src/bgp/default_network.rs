@@ -1,13 +1,14 @@
-//! BGP for the cluster's first network. Pure.
+//! BIRD's configuration for the cluster's default network. This module does no I/O.
 //!
-//! It works as the type `routed` does, but BIRD fills the routing table for packets between containers. The main table keeps its routes
-//! through the tunnel. They carry clients' packets, and everything for a server that has no BGP route.
+//! The network works like the type `routed`, except that BIRD fills the routing table for traffic between containers. The main
+//! table keeps its routes through the tunnel. Those carry the packets of external clients, and all traffic to a server that has
+//! no BGP route.
 
 use crate::links::routing::DIRECT_TABLE;
 use api::network::dataplane::{Dataplane, Segment, Uplink};
 use ipnet::Ipv4Net;
 
-/// The first network in the form that further networks have, if it has the type `bgp`.
+/// Returns the default network as a [`Segment`], the form that additional networks have, if its type is `bgp`.
 pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
     let beyond = Uplink::Announced(dataplane.speaker.clone()?);
     Some(Segment {
@@ -21,7 +22,8 @@ pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
     })
 }
 
-/// BIRD's filters for the main table, and the protocols that put routes of the first network's `range` into their own table.
+/// Returns BIRD's filters for the main table, and the protocols that put the routes of the default network's `range` into a
+/// separate table.
 pub fn kernel(range: Option<Ipv4Net>, metric: u32) -> (String, String) {
     let Some(range) = range.map(|range| range.trunc()) else {
         return ("import all; export where source = RTS_BGP;".to_owned(), String::new());

@@ -1,4 +1,5 @@
-//! Routes that servers tell each other, and routers outside: what BIRD is told follows from the server's parts of such networks.
+//! BGP networks: renders BIRD's configuration from the server's segments, so that servers announce their routes to each other and
+//! to external routers.
 
 pub mod bird;
 mod default_network;
@@ -16,8 +17,8 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// What holds for all sessions. A server that was cut off is given up after nine seconds; one whose BIRD begins anew keeps its routes
-/// (RFC 4724).
+/// BIRD settings for every BGP session. An unreachable server loses its routes after nine seconds. A server whose BIRD restarts
+/// keeps them (graceful restart, RFC 4724).
 const SESSION_OPTIONS: &str = "  hold time 9;
   keepalive time 3;
   connect delay time 1;
@@ -26,11 +27,11 @@ const SESSION_OPTIONS: &str = "  hold time 9;
   graceful restart on;
 ";
 
-/// By this the routes that our BIRD puts into the kernel are told from those of another one ("RS").
+/// The route metric ("RS" in ASCII) that distinguishes the routes of Roost's BIRD from those of another BIRD.
 const METRIC: u32 = 0x5253;
 
 impl KernelNetwork {
-    /// Has the routes of this server told, or ends that.
+    /// Runs BIRD with the configuration for this dataplane, or stops it if no network uses BGP. Returns the number of changes.
     pub(crate) fn apply_bgp(&self, state: &mut State, dataplane: &Dataplane) -> usize {
         let config = config(default_network::segment(dataplane).iter().chain(&dataplane.segments), dataplane.range);
         let config = config.map(|ipv4| ipv4 + &crate::ipv6::bgp::config(&dataplane.segments, SESSION_OPTIONS, METRIC));
@@ -39,7 +40,8 @@ impl KernelNetwork {
         state.bgp.reconcile("networks of the type bgp", config.is_some(), actions)
     }
 
-    /// Ends BIRD, and removes the routes that it has left: one that was started lately may not know yet which are its own.
+    /// Stops BIRD and removes the routes that it leaves behind. A recently started BIRD may not have recognised all of its routes
+    /// yet.
     pub(crate) fn stop_bgp(&self) -> Result<usize> {
         let changes = self.bird.stop()?;
         if changes > 0 {
@@ -59,7 +61,7 @@ fn bird_routes_query(family: AddressFamily) -> RouteMessage {
     ask
 }
 
-/// Removes a route if our BIRD has made it.
+/// Returns a request that deletes the route, if Roost's BIRD created it.
 fn removal_request(route: RouteNetlinkMessage) -> Option<Request> {
     let RouteNetlinkMessage::NewRoute(route) = route else { return None };
     let is_ours = route.header.protocol == RouteProtocol::Bird && route.attributes.contains(&RouteAttribute::Priority(METRIC));
@@ -67,7 +69,8 @@ fn removal_request(route: RouteNetlinkMessage) -> Option<Request> {
     is_ours.then(|| Request { what: "remove a route of bird".to_owned(), message, flags: 0, ignored_errnos: &[libc::ESRCH] })
 }
 
-/// What BIRD is told; None if no network needs it. `cluster` is where no route of others may lead.
+/// Renders BIRD's configuration, or returns `None` if no network uses BGP. Routes from external routers into the range `cluster`
+/// are rejected.
 fn config<'a>(segments: impl IntoIterator<Item = &'a Segment>, cluster: Ipv4Net) -> Option<String> {
     let speakers = segments.into_iter().filter_map(|segment| match &segment.beyond {
         Uplink::Announced(speaker) => Some((segment, speaker)),
@@ -124,12 +127,13 @@ protocol kernel {{
     Some(out)
 }
 
-/// Sessions keep their names, so that one that comes or goes ends no other.
+/// Derives a session's name from the peer's address. Stable names ensure that adding or removing a session does not restart the
+/// others.
 fn name(address: Ipv4Addr) -> String {
     address.to_string().replace('.', "_")
 }
 
-/// With one server there is one session, whatever the number of networks.
+/// Returns the peer servers, each with whether it is a route reflector client. All networks share one session per peer.
 fn servers(speakers: &[(&Segment, &BgpSpeaker)]) -> BTreeMap<Ipv4Addr, bool> {
     let mut servers = BTreeMap::new();
     for (other, is_reflected) in speakers.iter().flat_map(|(_, speaker)| &speaker.servers) {
@@ -138,7 +142,7 @@ fn servers(speakers: &[(&Segment, &BgpSpeaker)]) -> BTreeMap<Ipv4Addr, bool> {
     servers
 }
 
-/// Each router, and the parts on this server of the networks that it is told of.
+/// Returns each external router with the local subnets that are announced to it.
 fn routers(speakers: &[(&Segment, &BgpSpeaker)]) -> BTreeMap<api::resource::network::Router, Vec<String>> {
     let mut routers: BTreeMap<_, BTreeSet<Ipv4Net>> = BTreeMap::new();
     for (segment, speaker) in speakers {

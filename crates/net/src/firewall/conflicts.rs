@@ -1,10 +1,10 @@
-//! Other programs' rules that stand in our way. We never change them; we say so.
+//! Finds firewall rules of other programs that block Roost's traffic. They are reported and never changed.
 
 use crate::{error::Result, firewall::table};
 use serde_json::Value;
 use std::path::Path;
 
-/// A base chain of somebody else that drops by default.
+/// A base chain of another program whose default policy is to drop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DropChain {
     family: String,
@@ -13,7 +13,8 @@ struct DropChain {
     hook: String,
 }
 
-/// Sentences about chains of other tables that drop by default what pods or tunnel need, and whose table says nothing of ours.
+/// Returns a message for each foreign chain that drops pod or tunnel traffic by default, unless its table mentions Roost's bridge
+/// or port.
 pub fn find(nft: &Path, bridge: &str, port: u16) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for dropper in drop_chains(&table::run(nft, &["-j", "list", "chains"], "")?) {
@@ -25,7 +26,7 @@ pub fn find(nft: &Path, bridge: &str, port: u16) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Base chains of others that drop by default, in nft's JSON listing.
+/// Returns the foreign base chains in nft's JSON listing that drop by default.
 fn drop_chains(listing: &str) -> Vec<DropChain> {
     let parsed: Value = serde_json::from_str(listing).unwrap_or_default();
     let chains = parsed["nftables"].as_array().into_iter().flatten().filter_map(|object| object.get("chain"));
@@ -46,7 +47,7 @@ fn drop_chains(listing: &str) -> Vec<DropChain> {
         .collect()
 }
 
-/// Whoever runs the firewall has let us in if its rules name our bridge, or, for what is sent to the server itself, the tunnel's port.
+/// Whether the firewall seems to allow Roost's traffic: its rules name the bridge or, for an input chain, the tunnel's port.
 fn mentions_roost(rules: &str, hook: &str, bridge: &str, port: u16) -> bool {
     rules.contains(bridge) || (hook == "input" && rules.contains(&format!("dport {port}")))
 }

@@ -1,4 +1,4 @@
-//! Our nftables tables: made equal to a [`Ruleset`] by transactions of `nft`, each whole or not at all.
+//! Reconciles Roost's nftables tables with a [`Ruleset`], using atomic `nft` transactions.
 
 use crate::{
     error::{Error, Result},
@@ -12,47 +12,49 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longest part of nft's complaint that is passed on, in characters.
+/// The maximum length of nft's error output that is included in an error, in characters.
 const MAX_ERROR_CHARS: usize = 500;
 
-/// The table as we left it.
+/// Applies rule sets to Roost's nftables tables, and remembers the last one.
 pub struct Table {
     nft: PathBuf,
     netfilter: Netfilter,
-    /// As we left it. None: unknown, so the whole is put there anew.
+    /// The state after the last transaction. With `None` the state is unknown, and the whole table is replaced.
     applied: Option<AppliedRules>,
-    /// How long others may change rules until ours are put there anew.
+    /// How long changes by other programs are tolerated before Roost rewrites its own rules.
     rewrite_delay: Duration,
-    /// Why there are no rules of the bridge.
+    /// The error that prevented the bridge rules from being loaded, if any.
     bridge_error: Option<String>,
 }
 
 struct AppliedRules {
     ruleset: Ruleset,
-    /// The rules' generation after our last transaction.
+    /// The nftables generation after Roost's last transaction.
     generation: u32,
-    /// What the kernel knows the table by: made anew, it has another.
+    /// The kernel's handle for the table, which changes if the table is recreated.
     handle: Option<u64>,
     at: Instant,
 }
 
 impl Table {
-    /// Nothing is known of the table yet. `nft` is the program. Where others change rules, ours are put there anew after `calm`.
+    /// Opens a netfilter socket, with the table's state still unknown. `nft` is the program's path. If other programs change
+    /// rules, Roost rewrites its own after `rewrite_delay`.
     pub fn open(nft: PathBuf, rewrite_delay: Duration) -> Result<Self> {
         Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None })
     }
 
-    /// Others have changed rules, but lately, and our table was not removed: many firewalls do that all the time.
+    /// Whether a rewrite can wait although another program has changed rules, as many firewalls do constantly. It can if the last
+    /// transaction is recent, `wanted` is unchanged and the table still exists.
     fn can_defer_rewrite(&mut self, wanted: &Ruleset) -> Result<bool> {
         let Some(applied) = &self.applied else { return Ok(false) };
         let same = applied.ruleset == *wanted && base::env::instant().duration_since(applied.at) < self.rewrite_delay;
         Ok(same && applied.handle.is_some() && self.netfilter.table_handle("roost")? == applied.handle)
     }
 
-    /// Makes the table equal to `wanted`; says whether that took a transaction.
+    /// Reconciles the table with `wanted`. Returns whether a transaction was needed.
     ///
-    /// As long as nobody else has changed any rules since our last transaction, one carries the differences only, so that a
-    /// route costs the same whatever else is there. Otherwise the whole table is replaced, which no connection notices.
+    /// If no other program has changed any rules since the last transaction, only the differences are sent. Changing a port then
+    /// costs the same however many others there are. Otherwise the whole table is replaced, which does not affect connections.
     pub fn ensure(&mut self, wanted: Ruleset) -> Result<bool> {
         let generation = self.netfilter.generation()?;
         if self.applied.as_ref().is_some_and(|applied| applied.generation != generation) && self.can_defer_rewrite(&wanted)? {
@@ -77,7 +79,7 @@ impl Table {
         self.netfilter.delete_stale_flows(&wanted.udp_changes(former))?;
         let now = self.netfilter.generation()?;
         let steps = u32::from(text.is_some());
-        // Another one's transaction in between may have been about our table: then nothing is known.
+        // If another program's transaction ran in between, it may have changed this table, so the state becomes unknown.
         let handle = self.netfilter.table_handle("roost")?;
         self.applied = (now == generation.wrapping_add(steps)).then(|| AppliedRules {
             ruleset: wanted,
@@ -88,19 +90,20 @@ impl Table {
         Ok(steps > 0)
     }
 
-    /// Puts everything in place of what was there. Not every kernel can look into a bridge: there the rest goes without.
+    /// Applies `text` and `bridge` in one transaction. If that fails, applies `text` alone, because some kernels have no nftables
+    /// support for bridges.
     fn replace(&mut self, text: &str, bridge: &str) -> Result<()> {
         let whole = apply(&self.nft, &format!("{text}{bridge}"));
         self.bridge_error = whole.as_ref().err().map(ToString::to_string);
         whole.or_else(|_| apply(&self.nft, text))
     }
 
-    /// Number of the rules' generation: it grows with every change of anybody.
+    /// Returns the nftables generation, which increases with every change by any program.
     pub fn generation(&mut self) -> Result<u32> {
         self.netfilter.generation()
     }
 
-    /// What cannot be kept from pods here, as a sentence.
+    /// Returns a warning if the anti-spoofing rules for the bridge could not be loaded.
     pub fn problem(&self) -> Option<String> {
         let why = self.bridge_error.as_ref()?;
         Some(format!("containers of this server can pose as each other, for this kernel has no nftables for bridges: {why}"))
@@ -118,7 +121,7 @@ pub fn apply(nft: &Path, text: &str) -> Result<()> {
     run(nft, &["-f", "-"], text).map(|_| ())
 }
 
-/// Runs `nft` and hands back what it printed.
+/// Runs `nft` with `input` on its standard input, and returns its output.
 pub fn run(nft: &Path, arguments: &[&str], input: &str) -> Result<String> {
     let missing = |source| Error::NoNft { program: nft.display().to_string(), source };
     let failed = |e| Error::kernel("run nft", e);
@@ -126,7 +129,7 @@ pub fn run(nft: &Path, arguments: &[&str], input: &str) -> Result<String> {
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(missing)?;
     if let Some(mut stdin) = child.stdin.take() {
-        // nft reads all before it prints, and a refusal is told by its exit: a broken pipe says nothing more.
+        // Ignore a broken pipe: nft reads all input before it prints, and its exit status reports any failure.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().map_err(failed)?;

@@ -1,6 +1,7 @@
-//! BIRD's configuration for IPv6. Pure.
+//! Renders BIRD's configuration for IPv6. This module does no I/O.
 //!
-//! IPv6 has sessions of its own, between the servers' transit addresses: a further channel would restart the sessions of IPv4.
+//! IPv6 has its own BGP sessions between the servers' transit addresses, because adding a channel to the IPv4 sessions would
+//! restart them.
 
 use api::network::{
     dataplane::{Segment, Uplink},
@@ -8,7 +9,8 @@ use api::network::{
 };
 use std::{collections::BTreeMap, fmt::Write as _, net::Ipv4Addr};
 
-/// What follows the configuration for IPv4; empty if no network needs it. `session` and `metric` are as for IPv4.
+/// Returns the text to append to the IPv4 configuration, which is empty if no BGP network has IPv6. `session` and `metric` are
+/// the same as for IPv4.
 pub fn config(segments: &[Segment], session: &str, metric: u32) -> String {
     let (mut own, mut ranges, mut servers) = (None, Vec::new(), BTreeMap::<Ipv4Addr, bool>::new());
     for segment in segments {

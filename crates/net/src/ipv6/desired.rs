@@ -1,4 +1,4 @@
-//! The IPv6 settings of a server and its pods, derived from those of IPv4. Pure.
+//! The desired IPv6 configuration of a server and its pods, derived from that of IPv4. This module does no I/O.
 
 use crate::{identifiers::address_mac, kernel::ipv6::Item, links::routing::MAIN_TABLE, pods::interfaces::PodInterface};
 use api::network::{
@@ -15,13 +15,13 @@ use std::{
 /// An interface of the server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Interface {
-    /// One of ours.
+    /// An interface that Roost created, by name.
     Named(String),
-    /// The one that has the server's address.
+    /// The interface that has this underlay address of the server.
     Underlay(Ipv4Addr),
 }
 
-/// What each interface of a server needs.
+/// Returns the desired IPv6 items for each interface of a server.
 pub fn server_items(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
     let mut all = dataplane.ipv6.map(|prefix| default_network_items(dataplane, prefix)).unwrap_or_default();
     let local = dataplane.overlay.as_ref().and_then(|overlay| ipv4(overlay.local));
@@ -48,7 +48,8 @@ pub fn server_items(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
     all
 }
 
-/// The cluster's own network. Its IPv6 goes through the tunnel with every type, so it needs nothing of the servers' interfaces.
+/// Returns the IPv6 items of the default network. Its IPv6 traffic uses the tunnel whatever the network's type, so the underlay
+/// interface needs no items.
 fn default_network_items(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: Prefix) -> BTreeMap<Interface, Vec<Item>> {
     let to = |remote: &Remote| {
         let via = LINK_LOCAL.address(remote.address);
@@ -60,7 +61,8 @@ fn default_network_items(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: 
     tunnel.chain([(Interface::Named(bridge.name.clone()), own)]).collect()
 }
 
-/// What a pod's interface needs. Without the default route it has a table of its own, for packets from the address that is returned.
+/// Returns the IPv6 items of a pod's interface. An interface without the default route gets its own routing table, and the second
+/// value is then the source address that selects that table.
 pub fn pod_items(interface: &PodInterface<'_>, LinkIpv6 { prefix, routes }: &LinkIpv6) -> (Vec<Item>, Option<Ipv6Addr>) {
     let gateway = prefix.address(interface.gateway);
     let mut items = addresses(*prefix, interface.address, interface.prefix);

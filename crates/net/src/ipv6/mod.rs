@@ -1,4 +1,5 @@
-//! IPv6 on the server's interfaces: a pass of its own after IPv4, which runs only while a network here has IPv6. When it fails, IPv4 goes on.
+//! Configures IPv6 on the server's interfaces. This is a separate pass after IPv4, which runs only while a local network has
+//! IPv6. A failure here does not affect IPv4.
 
 pub mod bgp;
 pub mod desired;
@@ -24,7 +25,7 @@ use std::{
     net::IpAddr,
 };
 
-/// Makes addresses, neighbours, routes and settings equal to the value. Says how many changes that took.
+/// Reconciles IPv6 addresses, neighbours, routes and sysctls with `dataplane`. Returns the number of changes.
 pub fn ensure(netlink: &Netlink, dataplane: &Dataplane) -> Result<usize> {
     let (links, addresses) = (netlink.links()?, netlink.addresses()?);
     let by_name: BTreeMap<&str, &Link> = links.iter().map(|link| (link.name.as_str(), link)).collect();
@@ -47,7 +48,7 @@ pub fn ensure(netlink: &Netlink, dataplane: &Dataplane) -> Result<usize> {
     Ok(settings::enable_forwarding(&links)? + apply(netlink, &seen, &wanted)?)
 }
 
-/// Removes our addresses, neighbours and routes. Settings stay.
+/// Removes Roost's IPv6 addresses, neighbours and routes, and leaves the sysctls as they are.
 pub fn clear(netlink: &Netlink) -> Result<usize> {
     if !settings::is_supported() {
         return Ok(0);
@@ -75,7 +76,8 @@ fn apply(netlink: &Netlink, seen: &BTreeSet<(u32, Item)>, wanted: &BTreeSet<(u32
     netlink.batch(requests).map(|()| count)
 }
 
-/// Everything on our bridges and tunnels; on other interfaces, only what has our prefixes or our protocol number.
+/// Lists the IPv6 items that Roost manages: everything on its bridges and tunnels, and on other interfaces only the items with
+/// its prefixes or protocol number.
 fn observe(netlink: &Netlink, links: &[Link]) -> Result<BTreeSet<(u32, Item)>> {
     let ours: BTreeSet<u32> = links.iter().filter(|link| is_ours(link)).map(|link| link.index).collect();
     let addresses = netlink.addresses()?.into_iter().filter_map(|(index, address, length)| {

@@ -15,7 +15,7 @@ fn name(interface: &str, setting: &str) -> String {
     format!("net/ipv6/conf/{interface}/{setting}")
 }
 
-/// False also for an interface that has gone, or has no IPv6.
+/// Whether an interface's IPv6 sysctl has this value. Returns false if the interface is gone or has no IPv6.
 fn has_value(interface: &str, setting: &str, value: u8) -> bool {
     sysctl::read(&name(interface, setting)).is_ok_and(|seen| seen == value)
 }
@@ -25,7 +25,8 @@ pub fn is_supported() -> bool {
     sysctl::read(&name("all", "forwarding")).is_ok()
 }
 
-/// Enables IPv6 on an interface. One that is ours, or had it disabled, gets no addresses and routes but ours.
+/// Enables IPv6 on an interface. If the interface belongs to Roost or had IPv6 disabled, autoconfiguration is turned off, so it
+/// gets only Roost's addresses and routes.
 pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
     if is_ours || has_value(interface, "disable_ipv6", 1) {
         for (setting, value) in [("accept_ra", 0), ("addr_gen_mode", NO_ADDRESS), ("disable_ipv6", 0)] {
@@ -35,8 +36,8 @@ pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
     Ok(())
 }
 
-/// Turns forwarding on. The kernel then deletes default routes from router advertisements and ignores new ones, so interfaces that accept
-/// them now, and future ones, are first told to go on accepting them.
+/// Enables IPv6 forwarding. The kernel then deletes default routes from router advertisements and ignores new ones. To prevent
+/// that, interfaces that accept advertisements now, and future interfaces, are first set to always accept them.
 pub fn enable_forwarding(links: &[Link]) -> Result<usize> {
     if has_value("all", "forwarding", 1) {
         return Ok(0);

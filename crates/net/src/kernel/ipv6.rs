@@ -27,11 +27,11 @@ pub enum Item {
     Address(Ipv6Net),
     /// A permanent neighbour.
     Neighbour(Ipv6Addr, [u8; 6]),
-    /// A route; without `via`, to what is on the link.
+    /// A route. Without `via`, the destination is directly on the link.
     Route { table: u32, to: Ipv6Net, via: Option<Ipv6Addr> },
 }
 
-/// Adds an item to interface `index`, or removes it.
+/// Builds a request that adds an item to the interface `index`, or removes it.
 pub fn request(change: Change, index: u32, item: Item) -> Request {
     match item {
         Item::Address(own) => address(change, index, own),
@@ -52,8 +52,9 @@ pub fn request(change: Change, index: u32, item: Item) -> Request {
     }
 }
 
-/// Addresses are unique by the plan, so they skip duplicate address detection and work at once. A transit address is deprecated, so that the
-/// server does not choose it as the source of its own connections.
+/// Builds the request for an IPv6 address. The planner allocates unique addresses, so they skip duplicate address detection and
+/// work at once. A transit address is marked as deprecated, so that the server does not use it as the source of its own
+/// connections.
 fn address(change: Change, index: u32, own: Ipv6Net) -> Request {
     let mut request = address_request(change, index, own.addr(), own.prefix_len());
     if let RouteNetlinkMessage::NewAddress(message) = &mut request.message {
@@ -67,7 +68,8 @@ fn address(change: Change, index: u32, own: Ipv6Net) -> Request {
     request
 }
 
-/// Replaces the policy rule of a table: packets from this address use the table, or none do. The table's number is the rule's priority.
+/// Builds requests that replace a table's policy rule, so that packets with the source `from` use the table. With `None`, the
+/// rule is only removed. The table's number is also the rule's priority.
 pub fn source_requests(table: u32, from: Option<Ipv6Addr>) -> Vec<Request> {
     let mut message = RuleMessage::default();
     message.header.family = AddressFamily::Inet6;
@@ -82,7 +84,7 @@ pub fn source_requests(table: u32, from: Option<Ipv6Addr>) -> Vec<Request> {
 }
 
 impl Netlink {
-    /// Our IPv6 routes that have a next hop, each with the number of its interface.
+    /// Lists Roost's IPv6 routes that have a next hop, each with its interface index.
     pub fn routes6(&self) -> Result<Vec<(u32, Item)>> {
         let mut ask = RouteMessage::default();
         ask.header.address_family = AddressFamily::Inet6;

@@ -1,4 +1,5 @@
-//! The kernel's network in terms of our values: netlink messages are made and read here, nowhere else.
+//! The driver's interface to the kernel's networking: netlink sockets, queries, change requests, change notifications and
+//! sysctls.
 
 pub mod events;
 pub mod ipv6;

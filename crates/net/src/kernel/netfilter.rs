@@ -1,5 +1,5 @@
-//! Two small questions to netfilter that `nft` has no fast answer to: has anybody changed the rules, and which UDP flows still go
-//! where they went before.
+//! Direct netfilter queries for two things that `nft` cannot do quickly: detecting that the rules have changed, and deleting UDP
+//! conntrack entries that point to an outdated backend.
 
 use crate::{
     error::{Error, Result},
@@ -8,11 +8,11 @@ use crate::{
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use std::{collections::BTreeMap, io, net::SocketAddrV4};
 
-// Numbers of `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
+// Constants from `linux/netfilter/nfnetlink.h`, `nf_tables.h` and `nfnetlink_conntrack.h`.
 const NFT_MSG_GETTABLE: u16 = (10 << 8) | 1;
 const NFTA_TABLE_NAME: u16 = 1;
 const NFTA_TABLE_HANDLE: u16 = 4;
-/// Tables for IPv4 and IPv6 (`NFPROTO_INET`).
+/// The table family for both IPv4 and IPv6 (`NFPROTO_INET`).
 const INET: u8 = 1;
 const NFT_MSG_GETGEN: u16 = (10 << 8) | 16;
 const NFTA_GEN_ID: u16 = 1;
@@ -23,12 +23,12 @@ const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
 const CTA_FILTER: u16 = 25;
 const CTA_FILTER_ORIG_FLAGS: u16 = 1;
-/// The protocol counts (`CTA_FILTER_F_CTA_PROTO_NUM` in the kernel's `nf_internals.h`).
+/// The filter flag that matches on the protocol (`CTA_FILTER_F_CTA_PROTO_NUM` in the kernel's `nf_internals.h`).
 const PROTOCOL: u32 = 1 << 3;
-/// Bit of the status of a flow that was answered (`IPS_SEEN_REPLY`).
+/// The status bit of a flow that has seen a reply (`IPS_SEEN_REPLY`).
 const IPS_SEEN_REPLY: u32 = 1 << 1;
 const UDP: u8 = 17;
-/// More flows than this are left to end by themselves.
+/// The maximum number of flows that are examined. The rest are left to expire.
 const FLOWS_MAX: usize = 65_536;
 
 /// A netfilter netlink socket in the namespace in which it was opened.
@@ -40,7 +40,7 @@ impl Netfilter {
         RawSocket::open(NETLINK_NETFILTER).map(Self).map_err(|e| Error::kernel("open a netfilter socket", e))
     }
 
-    /// Number of the namespace's rule generation: it grows with every transaction of anybody.
+    /// Returns the namespace's nftables generation, which increases with every transaction of any program.
     pub fn generation(&mut self) -> Result<u32> {
         let failed = |e| Error::kernel("ask for the rules' generation", e);
         self.send(NFT_MSG_GETGEN, 0, &[]).map_err(failed)?;
@@ -54,7 +54,7 @@ impl Netfilter {
         Err(failed(io::Error::other("no answer that can be understood")))
     }
 
-    /// The number that the kernel gave to a table of the family `inet`; none if there is no such table.
+    /// Returns the kernel's handle for a table of the family `inet`, or `None` if the table does not exist.
     pub fn table_handle(&mut self, name: &str) -> Result<Option<u64>> {
         let failed = |e| Error::kernel("look for our rules", e);
         let name = attribute(NFTA_TABLE_NAME, &[name.as_bytes(), &[0]].concat());
@@ -65,20 +65,20 @@ impl Netfilter {
         Ok(told.map(u64::from_be_bytes))
     }
 
-    /// Forgets UDP flows to these ports that go elsewhere than where the ports lead now, so that their next packet is led there. Says
-    /// how many.
+    /// Deletes the conntrack entries of UDP flows to these ports whose backend is outdated, so that their next packet goes to a
+    /// current backend. Returns the number of entries deleted.
     pub fn delete_stale_flows(&mut self, ports: &UdpTargets) -> Result<usize> {
         if ports.is_empty() {
             return Ok(0);
         }
         let failed = |e| Error::kernel("forget flows that lead nowhere", e);
-        // A kernel that cannot filter (before 5.8) tells all.
+        // Kernels before 5.8 cannot filter, so fall back to listing all flows.
         let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
         let mut count = 0;
         for body in flows.iter().filter(|body| Flow::read(body).is_some_and(|flow| flow.is_stale(ports))) {
             let Some((_, own)) = attributes(body).find(|(kind, _)| *kind == CTA_TUPLE_ORIG) else { continue };
             self.send(CT_DELETE, NLM_F_ACK, &attribute(CTA_TUPLE_ORIG | NESTED, own)).map_err(failed)?;
-            // Gone by itself in between is fine.
+            // Ignore the response: the entry may have expired in the meantime.
             let _ = self.0.receive().map_err(failed)?;
             count += 1;
         }
@@ -95,24 +95,24 @@ impl Netfilter {
     }
 }
 
-/// Where UDP ports lead: those of a virtual address, and those of the server.
+/// The backends of each published UDP port. The key is the virtual address (`None` for a port of the server) and the port.
 pub type UdpTargets = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
 
-/// A filter for flows of UDP: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
+/// Builds a conntrack filter for UDP flows: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
 fn udp_filter() -> Vec<u8> {
     let protocol = attribute(2 | NESTED, &attribute(1, &[UDP]));
     let flags = attribute(CTA_FILTER_ORIG_FLAGS, &PROTOCOL.to_ne_bytes());
     [attribute(CTA_TUPLE_ORIG | NESTED, &protocol), attribute(CTA_FILTER | NESTED, &flags)].concat()
 }
 
-/// A UDP flow as the kernel remembers it.
+/// The conntrack entry of a UDP flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Flow {
-    /// Where its packets are sent.
+    /// The original destination of the flow's packets.
     to: SocketAddrV4,
-    /// Who is to answer them.
+    /// The destination after NAT, from which replies are expected.
     translated_to: SocketAddrV4,
-    /// Somebody has.
+    /// Whether the flow has seen a reply.
     answered: bool,
 }
 
@@ -125,8 +125,8 @@ impl Flow {
         Some(Self { to, translated_to, answered: status & IPS_SEEN_REPLY != 0 })
     }
 
-    /// Whether it goes elsewhere than where its port leads: to a pod that is not behind it, or still to the server itself, where nobody
-    /// answers. What is answered without being led anywhere is somebody else's.
+    /// Whether the flow goes to a pod that is no longer a backend of its port, or goes unanswered to the server itself although
+    /// the port has backends. An answered flow without NAT belongs to another program and is not stale.
     fn is_stale(&self, ports: &UdpTargets) -> bool {
         let Some(targets) = ports.get(&(Some(*self.to.ip()), self.to.port())).or_else(|| ports.get(&(None, self.to.port())))
         else {
@@ -136,14 +136,16 @@ impl Flow {
     }
 }
 
-/// An end of a tuple, by the number of its attributes: `CTA_IP_V4_SRC` and `CTA_PROTO_SRC_PORT`, or `…_DST` behind each.
+/// The source or destination of a conntrack tuple. The value is the number of its address attribute (`CTA_IP_V4_SRC` or
+/// `CTA_IP_V4_DST`), and its port attribute is one higher.
 #[derive(Clone, Copy)]
 enum Side {
     From = 1,
     To = 2,
 }
 
-/// Address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`, if it is of UDP) of one end.
+/// Returns the address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`) of one side of a tuple, or `None` if the protocol is not
+/// UDP.
 fn tuple_endpoint(tuple: &[u8], side: Side) -> Option<SocketAddrV4> {
     let find = |outer: u16, inner: u16| {
         let (_, group) = nested(tuple).find(|(kind, _)| *kind == outer)?;

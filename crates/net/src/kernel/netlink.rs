@@ -20,26 +20,27 @@ use std::{
     sync::Mutex,
 };
 
-/// Messages sent at once: their acknowledgements must fit into the socket's receive buffer.
+/// The maximum number of messages sent at once. Their acknowledgements must fit into the socket's receive buffer.
 const BATCH_MAX: usize = 64;
-/// The kernel fills at most 32 KiB of a dump at a time (`NLMSG_GOODSIZE` limits); one message is never longer than 64 KiB here.
+/// The size of the receive buffer. The kernel sends a dump in parts of at most 32 KiB (`NLMSG_GOODSIZE`), and no message here
+/// exceeds 64 KiB.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// The kernel answers before `send` returns, except in dumps; more than this is a fault.
+/// The receive timeout. Except in dumps, the kernel responds before `send` returns, so a longer wait indicates a fault.
 const RECEIVE_TIMEOUT_SECS: i64 = 10;
 
 /// One request of a batch.
 pub struct Request {
-    /// For the error message, as in `add link roost0`.
+    /// A description of the operation for error messages, such as `add link roost0`.
     pub what: String,
-    /// What to do.
+    /// The netlink message to send.
     pub message: RouteNetlinkMessage,
-    /// `NLM_F_CREATE` and the like.
+    /// Extra netlink flags, such as `NLM_F_CREATE`.
     pub flags: u16,
-    /// Error numbers that mean "was so already".
+    /// The errnos that count as success, usually because the object is already in the desired state.
     pub ignored_errnos: &'static [i32],
 }
 
-/// A route netlink socket. Calls from several threads take turns.
+/// A route netlink socket. Calls from several threads are serialised.
 pub struct Netlink(Mutex<Connection>);
 
 struct Connection {
@@ -55,7 +56,7 @@ impl Netlink {
             let mut socket = Socket::new(NETLINK_ROUTE)?;
             socket.bind_auto()?;
             socket.set_cap_ack(true)?;
-            // Old kernels have no strict checking; answers are filtered again anyway.
+            // Old kernels lack strict checking. That is harmless, because the responses are filtered again here.
             let _ = socket.set_netlink_get_strict_chk(true);
             // SAFETY: the descriptor belongs to `socket`, which outlives this borrow.
             let fd = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
@@ -66,7 +67,8 @@ impl Netlink {
         Ok(Self(Mutex::new(Connection { socket, sequence: 0, buffer: Vec::with_capacity(BUFFER_BYTES) })))
     }
 
-    /// Does all requests in order; the first refusal is the error, and later requests have been tried as well.
+    /// Sends the requests in order and returns the first error. Later requests in the same chunk of [`BATCH_MAX`] have been
+    /// attempted as well.
     pub fn batch(&self, requests: Vec<Request>) -> Result<()> {
         let mut inner = self.0.lock().ignore_poison();
         let mut rest = requests.into_iter().peekable();
@@ -76,13 +78,14 @@ impl Netlink {
         Ok(())
     }
 
-    /// All answers to a question. Messages the packet library does not understand are left out: they are not of our making.
+    /// Sends a dump request and returns all responses. Messages that the netlink library cannot parse are skipped, because they
+    /// do not describe Roost's objects.
     pub fn dump(&self, what: &str, message: RouteNetlinkMessage) -> Result<Vec<RouteNetlinkMessage>> {
         let mut inner = self.0.lock().ignore_poison();
         inner.dump(message).map_err(|e| Error::kernel(what, e))
     }
 
-    /// One answer; None if the kernel knows no such thing (`ENODEV`, `ENOENT`, `ENETUNREACH`).
+    /// Sends a query and returns its one response, or `None` if the object does not exist (`ENODEV`, `ENOENT`, `ENETUNREACH`).
     pub fn get(&self, what: &str, message: RouteNetlinkMessage) -> Result<Option<RouteNetlinkMessage>> {
         let mut inner = self.0.lock().ignore_poison();
         match inner.get(message) {
@@ -168,7 +171,7 @@ impl Connection {
         message.serialize(&mut bytes[at..]);
     }
 
-    /// One datagram's messages with the sequence number each answers to.
+    /// Receives one datagram, and returns its messages with their sequence numbers.
     #[allow(clippy::type_complexity, reason = "used here only")]
     fn receive(&mut self) -> io::Result<Vec<(u32, Result<NetlinkPayload<RouteNetlinkMessage>, String>)>> {
         self.buffer.clear();
@@ -184,13 +187,13 @@ impl Connection {
     }
 }
 
-/// The error number in an answer; none if it says yes. Never by way of "0 means yes": `code.map_or(0, |code| code.get().abs())`
-/// is compiled by rustc 1.95 (LLVM 22) at any optimisation to a number that it then takes for never 0.
+/// Returns the errno in an acknowledgement, or `None` for success. Do not represent success as 0 here: rustc 1.95 (LLVM 22)
+/// miscompiles `code.map_or(0, |code| code.get().abs())` at every optimisation level, and assumes that the result is never 0.
 fn ack_errno(code: Option<NonZeroI32>) -> Option<i32> {
     Some(code?.get().wrapping_neg())
 }
 
-/// Length and sequence number of the first message (`struct nlmsghdr`: length, type, flags, sequence, port).
+/// Returns the length and sequence number of the first message (`struct nlmsghdr`: length, type, flags, sequence, port).
 fn header(bytes: &[u8]) -> Option<(usize, u32)> {
     let length = u32::from_ne_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
     let sequence = u32::from_ne_bytes(bytes.get(8..12)?.try_into().ok()?);

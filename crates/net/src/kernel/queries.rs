@@ -1,4 +1,4 @@
-//! Questions to the kernel, answered in terms of our values.
+//! Netlink queries for links, addresses, neighbours, routes and policy rules, decoded into this crate's types.
 
 use crate::{
     error::Result,
@@ -20,52 +20,51 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// What we need to know of a link.
+/// The properties of a network link that the driver uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// Number in its namespace.
+    /// The interface index in its namespace.
     pub index: u32,
-    /// Name.
     pub name: String,
-    /// Link address.
+    /// The MAC address.
     pub mac: Vec<u8>,
-    /// Longest packet in bytes.
+    /// The MTU in bytes.
     pub mtu: u32,
-    /// Switched on.
+    /// Whether the link is administratively up.
     pub up: bool,
-    /// Bridge it is attached to.
+    /// The index of the bridge that the link is attached to.
     pub master: Option<u32>,
-    /// `bridge`, `vxlan`, `veth`…
+    /// The link type, such as `bridge`, `vxlan` or `veth`.
     pub kind: String,
-    /// For a VXLAN device.
+    /// The VXLAN settings, if the link is a VXLAN device.
     pub vxlan: Vxlan,
-    /// Bytes received and sent by this end.
+    /// The bytes that this link has received and sent.
     pub bytes: (u64, u64),
 }
 
-/// What cannot be changed of a VXLAN device once it is made.
+/// The settings of a VXLAN device that cannot be changed after its creation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Vxlan {
-    /// Network identifier.
+    /// The VXLAN network identifier.
     pub vni: u32,
-    /// UDP port.
+    /// The UDP destination port.
     pub port: u16,
-    /// Underlay address.
+    /// The local underlay address.
     pub local: Option<IpAddr>,
-    /// Learns addresses from traffic: ours does not.
+    /// Whether the device learns addresses from traffic. Roost's devices do not.
     pub learning: bool,
 }
 
-/// A permanent neighbour, or an entry of forwarding.
+/// A permanent entry in a neighbour table or a forwarding database.
 struct Entry {
-    /// Number of the link.
+    /// The interface index.
     link: u32,
     mac: [u8; 6],
     to: Option<IpAddr>,
 }
 
 impl Netlink {
-    /// The link with this name.
+    /// Returns the link with this name, without its traffic counters.
     pub fn link(&self, name: &str) -> Result<Option<Link>> {
         let mut ask = LinkMessage::default();
         ask.attributes.push(LinkAttribute::IfName(name.to_owned()));
@@ -73,14 +72,14 @@ impl Netlink {
         self.query_link(&format!("look for link {name}"), ask)
     }
 
-    /// The link with this name, counters included.
+    /// Returns the link with this name, including its traffic counters.
     pub fn link_with_counters(&self, name: &str) -> Result<Option<Link>> {
         let mut ask = LinkMessage::default();
         ask.attributes.push(LinkAttribute::IfName(name.to_owned()));
         self.query_link(&format!("look for link {name}"), ask)
     }
 
-    /// The link with this number.
+    /// Returns the link with this interface index.
     pub fn link_by_index(&self, index: u32) -> Result<Option<Link>> {
         let mut ask = LinkMessage::default();
         ask.header.index = index;
@@ -94,7 +93,7 @@ impl Netlink {
         })
     }
 
-    /// All links.
+    /// Lists all links, without their traffic counters.
     pub fn links(&self) -> Result<Vec<Link>> {
         let mut ask = LinkMessage::default();
         ask.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
@@ -105,7 +104,7 @@ impl Netlink {
             .collect())
     }
 
-    /// All addresses as `(link number, address, prefix length)`.
+    /// Lists all addresses as `(interface index, address, prefix length)`.
     pub fn addresses(&self) -> Result<Vec<(u32, IpAddr, u8)>> {
         let found = self.dump("list addresses", RouteNetlinkMessage::GetAddress(AddressMessage::default()))?;
         Ok(found
@@ -114,7 +113,7 @@ impl Netlink {
             .collect())
     }
 
-    /// Number of the link that packets to `to` leave by, if there is a way.
+    /// Returns the index of the link through which packets to `to` leave, or `None` if there is no route.
     pub fn egress_link(&self, to: Ipv4Addr) -> Result<Option<u32>> {
         let mut ask = RouteMessage::default();
         ask.header.address_family = AddressFamily::Inet;
@@ -127,7 +126,7 @@ impl Netlink {
         Ok(answer.attributes.iter().find_map(|a| if let RouteAttribute::Oif(index) = a { Some(*index) } else { None }))
     }
 
-    /// Permanent IPv4 neighbours of a link.
+    /// Lists the permanent IPv4 neighbours of a link.
     pub fn neighbours(&self, index: u32) -> Result<BTreeSet<Neighbour>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Inet;
@@ -135,7 +134,7 @@ impl Netlink {
         Ok(self.read_neighbours(index, ask)?.into_iter().filter_map(|(mac, to)| v4(to?).map(|to| (to, mac))).collect())
     }
 
-    /// Forwarding entries of a VXLAN link.
+    /// Lists the forwarding database entries of a VXLAN link.
     pub fn forwarding(&self, index: u32) -> Result<BTreeSet<Forwarding>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Bridge;
@@ -143,7 +142,7 @@ impl Netlink {
         Ok(self.read_neighbours(index, ask)?.into_iter().filter_map(|(mac, to)| Some((mac, to?))).collect())
     }
 
-    /// The same of all links at once.
+    /// Lists the permanent IPv4 neighbours of all links, by interface index.
     pub fn all_neighbours(&self) -> Result<BTreeMap<u32, BTreeSet<Neighbour>>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Inet;
@@ -154,7 +153,7 @@ impl Netlink {
         Ok(all)
     }
 
-    /// The same of all links at once.
+    /// Lists the forwarding database entries of all links, by interface index.
     pub fn all_forwarding(&self) -> Result<BTreeMap<u32, BTreeSet<Forwarding>>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Bridge;
@@ -165,7 +164,7 @@ impl Netlink {
         Ok(all)
     }
 
-    /// Permanent IPv6 neighbours of all links, as `(link number, address, MAC address)`.
+    /// Lists the permanent IPv6 neighbours of all links as `(interface index, address, MAC address)`.
     pub fn neighbours6(&self) -> Result<Vec<(u32, IpAddr, [u8; 6])>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Inet6;
@@ -186,7 +185,7 @@ impl Netlink {
         Ok(ours.filter_map(|m| read_neighbour(&m).map(|(mac, to)| Entry { link: m.header.ifindex, mac, to })).collect())
     }
 
-    /// IPv4 routes of ours that lead out of a link.
+    /// Lists Roost's IPv4 routes that leave through a link and have a gateway.
     pub fn paths(&self, index: u32) -> Result<BTreeSet<Path>> {
         let mut ask = RouteMessage::default();
         ask.header.address_family = AddressFamily::Inet;
@@ -198,7 +197,7 @@ impl Netlink {
             .collect())
     }
 
-    /// Subnets to which routes of ours lead out of a link without a gateway.
+    /// Lists the destinations of Roost's routes that leave through a link without a gateway.
     pub fn subnets(&self, index: u32) -> Result<BTreeSet<IpNet>> {
         let mut found = BTreeSet::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
@@ -214,7 +213,7 @@ impl Netlink {
         Ok(found)
     }
 
-    /// IPv4 policy rules of ours.
+    /// Lists Roost's IPv4 policy routing rules.
     pub fn policies(&self) -> Result<BTreeSet<Policy>> {
         let mut ask = RuleMessage::default();
         ask.header.family = AddressFamily::Inet;
@@ -285,7 +284,7 @@ fn read_neighbour(message: &NeighbourMessage) -> Option<([u8; 6], Option<IpAddr>
             NeighbourAttribute::LinkLayerAddress(bytes) => mac = <[u8; 6]>::try_from(&bytes[..]).ok(),
             NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) => to = Some(IpAddr::V4(*address)),
             NeighbourAttribute::Destination(NeighbourAddress::Inet6(address)) => to = Some(IpAddr::V6(*address)),
-            // In the bridge family the packet library leaves the address as bytes.
+            // For the bridge family, the netlink library leaves the address as raw bytes.
             NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => to = address_from_bytes(bytes),
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! Netlink messages as plain bytes, for the few questions that the packet library has no types for.
+//! Encodes and decodes netlink messages as raw bytes, for the few protocols that the netlink library has no types for.
 
 use nix::sys::{
     socket::{setsockopt, sockopt},
@@ -10,24 +10,24 @@ use std::{
     os::fd::{AsRawFd, BorrowedFd},
 };
 
-// Numbers of `linux/netlink.h`.
+// Constants from `linux/netlink.h`.
 const NLM_F_REQUEST: u16 = 1;
-/// Say also that it worked.
+/// Requests an acknowledgement on success too.
 pub const NLM_F_ACK: u16 = 4;
-/// Tell all there are.
+/// Requests a list of all objects.
 pub const NLM_F_DUMP: u16 = 0x300;
-/// An answer that is an error, or 0 for none.
+/// The message type of an error. The code 0 means success.
 pub const NLMSG_ERROR: u16 = 2;
-/// The end of a list.
+/// The message type that ends a dump.
 pub const NLMSG_DONE: u16 = 3;
-/// Set in the number of an attribute that has others in it.
+/// The flag in the type of an attribute that contains other attributes.
 pub const NESTED: u16 = 0x8000;
 const HEADER: usize = 16;
-/// What follows the header, by protocol: `struct nfgenmsg` or `struct genlmsghdr`.
+/// The size of the protocol's own header, which follows the netlink header: `struct nfgenmsg` or `struct genlmsghdr`.
 pub const SECOND_HEADER: usize = 4;
-/// As for route netlink: a datagram of the kernel is never longer.
+/// The size of the receive buffer. As with route netlink, no datagram from the kernel is longer.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// The kernel answers before `send` returns, except in dumps; more than this is a fault.
+/// The receive timeout. Except in dumps, the kernel responds before `send` returns, so a longer wait indicates a fault.
 const RECEIVE_TIMEOUT_SECS: i64 = 10;
 
 /// A netlink socket in the namespace in which it was opened.
@@ -47,7 +47,7 @@ impl RawSocket {
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Sends a message of a kind.
+    /// Sends a request of the type `kind`, with the protocol header `second` and the encoded attributes.
     pub fn send(&mut self, kind: u16, flags: u16, second: [u8; SECOND_HEADER], attributes: &[u8]) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         let mut bytes = Vec::with_capacity(HEADER + SECOND_HEADER + attributes.len());
@@ -61,7 +61,7 @@ impl RawSocket {
         self.socket.send(&bytes, 0).map(|_| ())
     }
 
-    /// One datagram's messages: type and what follows the header. Answers to older requests are left out.
+    /// Receives one datagram, and returns the type and body of each message in it. Responses to earlier requests are skipped.
     pub fn receive(&mut self) -> io::Result<Vec<(u16, Vec<u8>)>> {
         let mut buffer = Vec::with_capacity(BUFFER_BYTES);
         self.socket.recv(&mut buffer, 0)?;
@@ -75,7 +75,7 @@ impl RawSocket {
         Ok(messages)
     }
 
-    /// All that a list has, `most` at most. The rest of a longer one is read and left out.
+    /// Receives a dump and returns up to `limit` message bodies. The rest of a longer dump is read and discarded.
     pub fn receive_dump(&mut self, limit: usize) -> io::Result<Vec<Vec<u8>>> {
         let mut found = Vec::new();
         loop {
@@ -98,18 +98,18 @@ fn header(bytes: &[u8]) -> Option<(usize, u16, u32)> {
     (HEADER..=bytes.len()).contains(&length).then_some((length, kind, sequence))
 }
 
-/// What an answer of the kind [`NLMSG_ERROR`] says.
+/// Decodes the errno in the body of an [`NLMSG_ERROR`] message.
 pub fn parse_error(body: &[u8]) -> io::Error {
     let code = body.get(..4).and_then(|code| code.try_into().ok()).map_or(0, i32::from_ne_bytes);
     io::Error::from_raw_os_error(code.saturating_abs())
 }
 
-/// Attributes behind the second header.
+/// Iterates over the attributes that follow the protocol header in a message body.
 pub fn attributes(body: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     nested(body.get(SECOND_HEADER..).unwrap_or_default())
 }
 
-/// Attributes within one.
+/// Iterates over the attributes in the value of a nested attribute.
 pub fn nested(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_ne_bytes(rest.get(..2)?.try_into().ok()?));
@@ -120,7 +120,7 @@ pub fn nested(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// An attribute as bytes.
+/// Encodes one attribute, with padding.
 pub fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let mut bytes = ((4 + value.len()) as u16).to_ne_bytes().to_vec();
     bytes.extend(kind.to_ne_bytes());

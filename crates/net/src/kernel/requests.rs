@@ -1,4 +1,4 @@
-//! Orders to the kernel, made from our values.
+//! Builds the netlink requests that change links, addresses, neighbours, routes and policy rules.
 
 use crate::{
     error::{Error, Result},
@@ -20,12 +20,12 @@ use rtnetlink::{
 };
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Which way a change goes.
+/// Whether a request adds or removes an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Make it be there.
+    /// Creates the object.
     Add,
-    /// Make it not be there.
+    /// Deletes the object.
     Remove,
 }
 
@@ -37,7 +37,7 @@ impl Change {
         }
     }
 
-    /// Error numbers that mean that it was so already.
+    /// Returns the errnos that mean that the object is already in the desired state.
     const fn ignored_errnos(self) -> &'static [i32] {
         match self {
             Self::Add => &[libc::EEXIST],
@@ -57,7 +57,7 @@ impl Change {
     }
 }
 
-/// A static neighbour on link `index`.
+/// Builds a request that adds or removes a static neighbour on the link `index`.
 pub fn neighbour_request(change: Change, index: u32, (address, mac): Neighbour) -> Request {
     let mut message = neighbour_message(index, mac);
     message.header.family = AddressFamily::Inet;
@@ -65,7 +65,7 @@ pub fn neighbour_request(change: Change, index: u32, (address, mac): Neighbour) 
     change.request(&format!("neighbour {address}"), wrap_neighbour_message(change, message))
 }
 
-/// A forwarding entry on VXLAN link `index`.
+/// Builds a request that adds or removes a forwarding entry on the VXLAN link `index`.
 pub fn forwarding_request(change: Change, index: u32, (mac, underlay): Forwarding) -> Request {
     let mut message = neighbour_message(index, mac);
     message.header.family = AddressFamily::Bridge;
@@ -78,12 +78,13 @@ pub fn forwarding_request(change: Change, index: u32, (mac, underlay): Forwardin
     change.request(&format!("forwarding entry for {underlay}"), wrap_neighbour_message(change, message))
 }
 
-/// Says behind which port of a bridge a link address is, so that it need not be learnt there, nor can be elsewhere.
+/// Builds a request that pins a MAC address to a bridge port. The bridge then does not need to learn the address, and cannot
+/// learn it on another port.
 pub fn port_address_request(port: u32, mac: [u8; 6]) -> Request {
     let mut message = neighbour_message(port, mac);
     message.header.family = AddressFamily::Bridge;
     message.header.flags = NeighbourFlags::Controller;
-    // "Permanent" would make it an address of the bridge itself.
+    // The state `Permanent` would mark this as an address of the bridge itself.
     message.header.state = NeighbourState::Noarp;
     Change::Add.request("link address of a bridge's port", RouteNetlinkMessage::NewNeighbour(message))
 }
@@ -103,12 +104,13 @@ pub(super) fn wrap_neighbour_message(change: Change, message: NeighbourMessage) 
     }
 }
 
-/// A route out of link `index`; `onlink`, since the way to the gateway is the link itself.
+/// Builds a request for a route through a gateway on the link `index`. The route is `onlink`, because the gateway is directly
+/// reachable on that link.
 pub fn path_request(change: Change, index: u32, path: Path) -> Request {
     let mut message = RouteMessage::default();
     message.header.address_family = AddressFamily::Inet;
     message.header.destination_prefix_length = path.to.prefix_len();
-    // Tables above 255 are told by the attribute alone (`RT_TABLE_UNSPEC` in the header).
+    // A table above 255 is set only in the attribute, with `RT_TABLE_UNSPEC` in the header.
     message.header.table = u8::try_from(path.table).unwrap_or(0);
     message.header.protocol = RouteProtocol::Other(PROTOCOL);
     message.header.scope = RouteScope::Universe;
@@ -127,7 +129,7 @@ pub fn path_request(change: Change, index: u32, path: Path) -> Request {
     change.request(&format!("route to {} in table {}", path.to, path.table), order)
 }
 
-/// A policy rule.
+/// Builds a request that adds or removes a policy routing rule.
 pub fn policy_request(change: Change, policy: Policy) -> Request {
     let mut message = RuleMessage::default();
     message.header.family = AddressFamily::Inet;
@@ -159,12 +161,12 @@ pub fn policy_request(change: Change, policy: Policy) -> Request {
         Change::Add => RouteNetlinkMessage::NewRule(message),
         Change::Remove => RouteNetlinkMessage::DelRule(message),
     };
-    // Without "exclusive" the kernel adds a second equal rule; with it, an equal one is `EEXIST`.
+    // Without `NLM_F_EXCL` the kernel would add a duplicate rule. With it, a duplicate fails with `EEXIST`.
     let flags = if change == Change::Add { NLM_F_CREATE | NLM_F_EXCL } else { 0 };
     Request { flags, ..change.request(&format!("policy rule {}", policy.priority), order) }
 }
 
-/// An address on link `index`.
+/// Builds a request that adds or removes an address on the link `index`.
 pub fn address_request(change: Change, index: u32, address: impl Into<IpAddr>, prefix: u8) -> Request {
     let (mut message, address) = (AddressMessage::default(), address.into());
     message.header.family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
@@ -184,7 +186,7 @@ pub fn address_request(change: Change, index: u32, address: impl Into<IpAddr>, p
     change.request(&format!("address {address}/{prefix}"), order)
 }
 
-/// A route to what is behind link `index` itself: no gateway, for the link knows whose each packet is.
+/// Builds a request for a route without a gateway, to a subnet that is directly reachable on the link `index`.
 pub fn subnet_request(change: Change, index: u32, to: IpNet) -> Request {
     let mut message = RouteMessage::default();
     message.header.address_family = if to.addr().is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
@@ -202,7 +204,7 @@ pub fn subnet_request(change: Change, index: u32, to: IpNet) -> Request {
     change.request(&format!("route to {to}"), order)
 }
 
-/// The default route through `gateway`, reached over link `index`.
+/// Builds a request that adds a default route through `gateway` on the link `index`.
 pub fn default_route_request(index: u32, gateway: Ipv4Addr) -> Request {
     let mut message = RouteMessage::default();
     message.header.address_family = AddressFamily::Inet;
@@ -215,20 +217,20 @@ pub fn default_route_request(index: u32, gateway: Ipv4Addr) -> Request {
     Change::Add.request(&format!("default route through {gateway}"), RouteNetlinkMessage::NewRoute(message))
 }
 
-/// Removes a link.
+/// Builds a request that deletes the link with this name.
 pub fn remove_link_request(name: &str) -> Request {
     let mut message = LinkMessage::default();
     message.attributes.push(LinkAttribute::IfName(name.to_owned()));
     Change::Remove.request(&format!("link {name}"), RouteNetlinkMessage::DelLink(message))
 }
 
-/// Changes a link that is there, or makes one.
+/// Builds a request that changes an existing link if `flags` is 0, and otherwise creates a link.
 pub fn link_request(what: String, message: LinkMessage, flags: u16) -> Request {
     let order = if flags == 0 { RouteNetlinkMessage::SetLink(message) } else { RouteNetlinkMessage::NewLink(message) };
     Request { what, message: order, flags, ignored_errnos: &[] }
 }
 
-/// The message that makes a link of a kind.
+/// Builds the message that creates a link of the given type.
 pub fn new_link(name: &str, kind: InfoKind, data: Option<InfoData>) -> LinkMessage {
     let mut message = LinkMessage::default();
     message.attributes.push(LinkAttribute::IfName(name.to_owned()));
@@ -237,13 +239,13 @@ pub fn new_link(name: &str, kind: InfoKind, data: Option<InfoData>) -> LinkMessa
     message
 }
 
-/// Switches a link on, in a message that may say more.
+/// Adds the flag that sets the link up to a link message.
 pub fn set_up_flag(message: &mut LinkMessage) {
     message.header.flags = LinkFlags::Up;
     message.header.change_mask = LinkFlags::Up;
 }
 
-/// Checks that the kernel would take this for a link's name (`dev_valid_name`), and nft for a quoted one.
+/// Checks that `name` is valid as an interface name for the kernel (`dev_valid_name`) and as a quoted name for nft.
 pub fn check_interface(name: &str) -> Result<()> {
     let fine = (1..=15).contains(&name.len())
         && name != "."

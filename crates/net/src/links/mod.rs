@@ -1,4 +1,4 @@
-//! The server's own links: bridge and tunnel, and the ways through the tunnel.
+//! Reconciles the server's own links: the bridge, the VXLAN tunnel and the routes through it.
 
 pub mod repairs;
 pub mod routing;
@@ -32,13 +32,13 @@ use rtnetlink::{
 };
 use std::net::{IpAddr, Ipv4Addr};
 
-/// An address outside (RFC 5737, TEST-NET-2), to find out by which interface the server speaks to the world.
+/// An external address (RFC 5737, TEST-NET-2). A route lookup for it shows which interface carries the server's external traffic.
 const EXTERNAL_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
-/// Every IPv4 host passes packets of 576 bytes (RFC 791); a pod shall too.
+/// The smallest MTU for a pod. Every IPv4 host must accept packets of 576 bytes (RFC 791).
 const MIN_MTU: u32 = 576;
 
-/// Makes bridge, tunnel, ways and settings equal to the value. Says how many changes that took. `known` are the parts of further networks
-/// that were looked at just now.
+/// Reconciles the bridge, tunnel, routes and sysctls with `dataplane`. Returns the number of changes. `known` lists the segments
+/// of additional networks that were checked recently.
 pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]>) -> Result<usize> {
     let overlay = dataplane.overlay.as_ref();
     check_interface(&dataplane.bridge.name)?;
@@ -61,7 +61,8 @@ pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]
     Ok(changes)
 }
 
-/// The interfaces by which others reach this server: first that of its address, or while it is alone that of its way out.
+/// Returns the interfaces through which other machines reach this server. The one with its underlay address comes first, followed
+/// by the one for external traffic. A server without an overlay has only the latter.
 fn uplinks(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<Vec<Link>> {
     let mut found = Vec::new();
     if let Some(Overlay { local, .. }) = overlay {
@@ -75,13 +76,13 @@ fn uplinks(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<Vec<Link>> {
     Ok(found)
 }
 
-/// Longest packet that passes between this server and others.
+/// Returns the MTU of the network between this server and the others.
 pub fn underlay_mtu(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<u32> {
     Ok(uplinks(netlink, overlay)?.first().map_or(DEFAULT_MTU, |link| link.mtu))
 }
 
-/// MTU of bridge, tunnel and pods: that of the underlay less the tunnel's overhead. A server alone reckons with a tunnel
-/// too, so that its pods need not be changed when a second one joins.
+/// Returns the MTU for the bridge, the tunnel and pods: the underlay's MTU minus the tunnel's overhead. A single server also
+/// subtracts the overhead, so that its pods need no change when a second server joins.
 fn wanted_mtu(outer: &[Link], overlay: Option<&Overlay>) -> Result<u32> {
     let underlay = outer.first().map_or(DEFAULT_MTU, |link| link.mtu);
     let local = overlay.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |overlay| overlay.local);
@@ -94,7 +95,7 @@ fn wanted_mtu(outer: &[Link], overlay: Option<&Overlay>) -> Result<u32> {
     if mtu < MIN_MTU { Err(Error::NarrowUnderlay { local, mtu: underlay }) } else { Ok(mtu) }
 }
 
-/// Forwarding as a whole, and where others reach this server: network services switch it off for single interfaces too.
+/// Enables IPv4 forwarding globally and on each uplink, because network managers also disable it for individual interfaces.
 fn ensure_forwarding(outer: &[Link]) -> Result<usize> {
     let whole = usize::from(sysctl::ensure("net/ipv4/ip_forward", 1)?);
     outer.iter().try_fold(whole, |count, link| {
@@ -157,7 +158,8 @@ fn ensure_paths(netlink: &Netlink, overlay: Option<&Overlay>, range: Ipv4Net) ->
     Ok(count)
 }
 
-/// Routes to containers of other servers by these themselves: those of further networks, and of the cluster's own where it is `routed`.
+/// Reconciles the routes that reach remote containers through their server's address, without the tunnel. They serve additional
+/// networks, and the default network if its type is `routed`.
 fn ensure_direct(netlink: &Netlink, dataplane: &Dataplane, underlay: Option<&Link>) -> Result<usize> {
     let Some(index) = underlay.map(|link| link.index) else { return Ok(0) };
     let further = dataplane.segments.iter().filter_map(|segment| match &segment.beyond {
@@ -176,7 +178,7 @@ fn ensure_direct(netlink: &Netlink, dataplane: &Dataplane, underlay: Option<&Lin
     Ok(count)
 }
 
-/// Removes bridge, tunnel and policy rules; routes and neighbours go with their link.
+/// Removes the bridges, tunnels and policy rules. The kernel deletes routes and neighbours together with their link.
 pub fn clear(netlink: &Netlink) -> Result<()> {
     let policies = netlink.policies()?.into_iter().map(|policy| policy_request(Change::Remove, policy));
     let links = [TUNNEL, api::network::dataplane::BRIDGE].map(remove_link_request);

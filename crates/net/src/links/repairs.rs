@@ -1,4 +1,4 @@
-//! What links of ours have in common: how one is put right, whatever it is for.
+//! Helpers that reconcile any of Roost's links: its MAC address, MTU, state, addresses and sysctls.
 
 use crate::{
     error::{Error, Result},
@@ -21,10 +21,10 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Ethernet's usual MTU (RFC 894), assumed while the server has no way to anywhere.
+/// The standard Ethernet MTU (RFC 894), which is assumed while the server has no uplink.
 pub const DEFAULT_MTU: u32 = 1500;
 
-/// Makes a bridge, or puts right what differs.
+/// Creates or repairs a bridge. Returns the number of changes.
 pub fn ensure_bridge(netlink: &Netlink, bridge: &Bridge, mtu: u32) -> Result<usize> {
     let mac = address_mac(bridge.address);
     let mut changes = 0;
@@ -44,7 +44,8 @@ pub fn ensure_bridge(netlink: &Netlink, bridge: &Bridge, mtu: u32) -> Result<usi
     Ok(changes)
 }
 
-/// Requests that give a link of ours its link address and MTU and switch it on without IPv6 addresses; none if all is so.
+/// Returns the requests that give a link this MAC address and MTU and set it up without IPv6 addresses, and the number of
+/// changes. There are no requests if the link is already correct.
 pub fn link_repairs(link: &Link, mac: [u8; 6], mtu: u32) -> (Vec<Request>, usize) {
     let mut message = LinkMessage::default();
     message.header.index = link.index;
@@ -66,20 +67,21 @@ pub fn link_repairs(link: &Link, mac: [u8; 6], mtu: u32) -> (Vec<Request>, usize
     (requests, changes)
 }
 
-/// No IPv6 link-local address: pods speak IPv4 to each other, and every address is a way in.
+/// Builds a request that stops the kernel from generating an IPv6 link-local address for a link. Pods use IPv4 between each
+/// other, and every extra address adds attack surface.
 pub fn without_ipv6(name: &str, index: u32) -> Request {
     let mut message = LinkMessage::default();
     message.header.index = index;
     let mode = AfSpecInet6::AddrGenMode(In6AddrGenMode::None);
     message.attributes.push(LinkAttribute::AfSpecUnspec(vec![AfSpecUnspec::Inet6(vec![mode])]));
-    // A kernel without IPv6 does not know the family.
+    // A kernel without IPv6 rejects the address family.
     Request {
         ignored_errnos: &[libc::EAFNOSUPPORT, libc::EINVAL, libc::EOPNOTSUPP],
         ..link_request(format!("set link {name}"), message, 0)
     }
 }
 
-/// Requests that give a link this IPv4 address and no other.
+/// Returns the requests that give a link this IPv4 address and remove all its others.
 pub fn address_repairs(netlink: &Netlink, link: &Link, address: Ipv4Addr, prefix: u8) -> Result<Vec<Request>> {
     let there = netlink.addresses()?.into_iter().filter_map(|(index, seen, length)| match seen {
         IpAddr::V4(seen) if index == link.index => Some((seen, length)),
@@ -92,15 +94,15 @@ pub fn address_repairs(netlink: &Netlink, link: &Link, address: Ipv4Addr, prefix
     Ok(gone.chain(new).collect())
 }
 
-/// Reverse path check, and `route_localnet`, without which a connection of the server to its own 127.0.0.1 cannot be led to a
-/// pod. What comes from pods or tunnel with such an address is dropped by our rules before it is looked at.
+/// Sets a link's `rp_filter`, `forwarding` and `route_localnet`. The last is needed to forward the server's connections to
+/// 127.0.0.1 to a pod. Roost's rules drop packets with a loopback address from pods or the tunnel before they are routed.
 pub fn ensure_settings(name: &str) -> Result<usize> {
     let filter = reverse_path_filter(sysctl::read("net/ipv4/conf/all/rp_filter")?);
     let set = |setting: &str, value| sysctl::ensure(&format!("net/ipv4/conf/{name}/{setting}"), value).map(usize::from);
     Ok(set("rp_filter", filter)? + set("route_localnet", 1)? + set("forwarding", 1)?)
 }
 
-/// The requests that lead from what was seen to what is wanted.
+/// Returns the requests that turn `seen` into `wanted`, with removals first.
 pub fn changes<T: Ord + Copy>(seen: &BTreeSet<T>, wanted: &BTreeSet<T>, request: impl Fn(Change, T) -> Request) -> Vec<Request> {
     let Difference { remove, add } = difference(seen, wanted);
     let gone = remove.into_iter().map(|value| request(Change::Remove, value));

@@ -1,4 +1,5 @@
-//! Ways to other servers as sets of values: what is wanted, and what has to change. Pure.
+//! Computes the desired routes, neighbours and policy rules for reaching other servers, and their difference from the current
+//! ones. This module does no I/O.
 
 use crate::identifiers::{MARK_BASE, MARK_MASK, mark};
 use api::{
@@ -16,75 +17,76 @@ use std::{
 
 /// The main routing table (`RT_TABLE_MAIN`).
 pub const MAIN_TABLE: u32 = 254;
-/// Bytes of the longest IPv4 packet (RFC 791), the outer one of a tunnel included.
+/// The maximum size of an IPv4 packet in bytes (RFC 791), which also limits a tunnel's outer packets.
 pub const MAX_PACKET_BYTES: u32 = 65_535;
-/// Leads to containers on other servers by these themselves.
+/// The routing table that reaches remote containers through their server's address, without the tunnel.
 pub const DIRECT_TABLE: u32 = 9_999;
-/// Table 10000 + n leads back through server n.
+/// The base number of the return tables. Table 10000 + n routes replies back through server n.
 pub const RETURN_TABLES: u32 = 10_000;
-/// Our policy rules' priorities: before the main table's (32766), behind the local table's (0).
+/// The priorities of Roost's policy rules: after the local table's rule (0) and before the main table's (32766).
 const PRIORITY_DIRECT: u32 = 5251;
 const PRIORITY_SKIP: u32 = 5252;
 const PRIORITY_RETURN: u32 = 5253;
 const PRIORITY_END: u32 = 5254;
 
-/// A static neighbour on the tunnel: `(tunnel address, link address)`.
+/// A static neighbour on the tunnel: `(tunnel address, MAC address)`.
 pub type Neighbour = (Ipv4Addr, [u8; 6]);
-/// A forwarding entry of the tunnel: `(link address, underlay address)`.
+/// A forwarding entry of the tunnel: `(MAC address, underlay address)`.
 pub type Forwarding = ([u8; 6], IpAddr);
 
-/// A route through the tunnel.
+/// An IPv4 route through a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Path {
-    /// Routing table.
+    /// The routing table.
     pub table: u32,
-    /// Where to.
+    /// The destination subnet.
     pub to: Ipv4Net,
-    /// Tunnel address of the server it goes through.
+    /// The gateway, such as the tunnel address of another server.
     pub via: Ipv4Addr,
 }
 
 /// A policy routing rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Policy {
-    /// Lower is asked first.
+    /// The rule's priority. Lower values are evaluated first.
     pub priority: u32,
-    /// Holds for packets from here only.
+    /// Restricts the rule to packets from this subnet.
     pub from: Option<Ipv4Net>,
-    /// Mark and which of its bits count.
+    /// Restricts the rule to packets with this `(mark, mask)`.
     pub mark: Option<(u32, u32)>,
-    /// Holds for packets without that mark.
+    /// Whether the rule matches the packets without that mark instead.
     pub invert: bool,
-    /// What to do.
+    /// The action for matching packets.
     pub action: PolicyAction,
 }
 
-/// What a policy rule does.
+/// The action of a policy routing rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PolicyAction {
-    /// Look into this table.
+    /// Looks up the route in this table.
     Table(u32),
-    /// Go on at this priority.
+    /// Continues with the rule that has this priority.
     Goto(u32),
-    /// Nothing: a place to go to.
+    /// Does nothing, and serves as the target of a `Goto`.
     Nop,
 }
 
-/// Everything that leads to other servers.
+/// All routing state that a server needs to reach the other servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
-    /// On the tunnel.
+    /// The static neighbours on the tunnel.
     pub neighbours: BTreeSet<Neighbour>,
-    /// On the tunnel.
+    /// The tunnel's forwarding database entries.
     pub forwarding: BTreeSet<Forwarding>,
-    /// Through the tunnel.
+    /// The routes through the tunnel.
     pub routes: BTreeSet<Path>,
-    /// Replies to connections that came in through another server.
+    /// The policy rules, which mainly send replies back through the server where their connection entered.
     pub policies: BTreeSet<Policy>,
 }
 
 impl Paths {
-    /// What an overlay needs; without one, nothing. `range` are all containers.
+    /// Returns the routing state that `overlay` needs, which is empty without an overlay or other servers. `range` is the address
+    /// range of all containers.
     pub fn wanted(overlay: Option<&Overlay>, range: Ipv4Net) -> Self {
         let Some(overlay) = overlay.filter(|overlay| !overlay.remotes.is_empty()) else { return Self::default() };
         let mut paths = Self { policies: BTreeSet::from([skip_rule(), end_rule()]), ..Self::default() };
@@ -109,13 +111,14 @@ impl Paths {
     }
 }
 
-/// What containers send each other needs no tunnel. All else does: where a client's packets came in would not be known otherwise.
+/// Returns the rule that routes traffic between containers directly. Other traffic still uses the tunnel, which identifies the
+/// server where a client's packets entered.
 fn direct_rule(range: Ipv4Net) -> Policy {
     let action = PolicyAction::Table(DIRECT_TABLE);
     Policy { priority: PRIORITY_DIRECT, from: Some(range.trunc()), mark: None, invert: false, action }
 }
 
-/// Packets without a mark of ours pass over the rules of all the servers at once, however many there are.
+/// Returns the rule that lets packets without a Roost mark skip the per-server rules in one step, however many there are.
 const fn skip_rule() -> Policy {
     Policy {
         priority: PRIORITY_SKIP,
@@ -126,42 +129,45 @@ const fn skip_rule() -> Policy {
     }
 }
 
-/// Where they go on.
+/// Returns the no-op rule that [`skip_rule`] jumps to.
 const fn end_rule() -> Policy {
     Policy { priority: PRIORITY_END, from: None, mark: None, invert: false, action: PolicyAction::Nop }
 }
 
-/// What leads from one set to another.
+/// The changes that turn one set into another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference<T> {
-    /// To be taken away, first.
+    /// The values to remove, before any are added.
     pub remove: Vec<T>,
-    /// To be added.
+    /// The values to add.
     pub add: Vec<T>,
 }
 
-/// What leads from `seen` to `wanted`.
+/// Returns the changes that turn `seen` into `wanted`.
 pub fn difference<T: Ord + Copy>(seen: &BTreeSet<T>, wanted: &BTreeSet<T>) -> Difference<T> {
     Difference { remove: seen.difference(wanted).copied().collect(), add: wanted.difference(seen).copied().collect() }
 }
 
-/// Longest packet that passes an encrypted link, where `outer` bytes pass between the servers.
+/// Returns the MTU of the WireGuard interface for an underlay with the MTU `outer`. The overhead is larger if any peer address in
+/// `others` is IPv6.
 pub fn encrypted_mtu(outer: u32, mut others: impl Iterator<Item = IpAddr>) -> u32 {
     let overhead = if others.any(|other| other.is_ipv6()) { OVERHEAD_V6 } else { OVERHEAD_V4 };
     outer.min(MAX_PACKET_BYTES).saturating_sub(overhead)
 }
 
-/// MTU of a device whose packets travel in VXLAN over an underlay with `underlay` bytes.
+/// Returns the MTU of a VXLAN device on an underlay with the MTU `underlay`.
 pub fn tunnel_mtu(underlay: u32, local: IpAddr) -> u32 {
     let overhead =
         if local.is_ipv4() { api::network::dataplane::VXLAN_OVERHEAD_V4 } else { api::network::dataplane::VXLAN_OVERHEAD_V6 };
     underlay.min(MAX_PACKET_BYTES).saturating_sub(overhead)
 }
 
-/// `rp_filter` for bridge and tunnel, given `net.ipv4.conf.all.rp_filter`. The kernel takes the greater of the two. Clients'
-/// packets come through the tunnel though the way to the client is another, which the strict check (1) would drop, so it
-/// is overruled by the loose one (2). Where `all` does not ask for a check there is none: a server without a default
-/// route must still answer clients behind another server, and sources are checked by our own rules.
+/// Returns the `rp_filter` value for the bridge and tunnel, given `net.ipv4.conf.all.rp_filter`. The kernel uses the greater of
+/// the two.
+///
+/// Clients' packets arrive through the tunnel although the route to the client uses another interface. Strict mode (1) would drop
+/// them, so it is overridden with loose mode (2). Otherwise no check is added: a server without a default route must still reply
+/// to clients behind another server, and Roost's own rules check source addresses.
 pub const fn reverse_path_filter(all: u8) -> u8 {
     if all == 1 { 2 } else { 0 }
 }

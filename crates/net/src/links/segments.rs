@@ -1,7 +1,7 @@
-//! Further networks: a bridge for each that has containers here, and what leads to those on other servers.
+//! Reconciles additional networks: a bridge for each one that has local containers, and a tunnel to reach those on other servers.
 //!
-//! Behind the bridge of a network of layer 2 is a tunnel that knows the server of each address there. It answers questions for link
-//! addresses itself, so that nothing is flooded, and what goes to addresses that it does not know goes nowhere.
+//! The bridge of a layer 2 network has a VXLAN tunnel with a static entry for each remote address. The tunnel answers ARP
+//! requests itself, so nothing is flooded, and packets to unknown addresses are dropped.
 
 use crate::{
     error::{Error, Result},
@@ -29,18 +29,18 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// What is wanted of all further networks.
+/// The desired state of all additional networks.
 pub struct DesiredSegments<'a> {
-    /// All of them.
+    /// The desired segment of each additional network.
     pub segments: &'a [Segment],
-    /// Those that were looked at just now and found or made right. None: everything is to be looked at.
+    /// The segments that were recently verified or repaired. With `None`, all segments are checked against the kernel.
     pub known: Option<&'a [Segment]>,
-    /// The link by which other servers are reached.
+    /// The link through which other servers are reached.
     pub underlay: Option<&'a Link>,
 }
 
-/// Makes the bridges and tunnels of all further networks equal to the value, and removes those of others. Says how many changes that
-/// took. Where there are hundreds, one that comes or goes costs little more than itself.
+/// Reconciles the bridges and tunnels of all additional networks, and removes those of networks that are gone. Returns the number
+/// of changes. Adding or removing one network stays cheap even if there are hundreds.
 pub fn ensure(netlink: &Netlink, wanted: &DesiredSegments<'_>) -> Result<usize> {
     let DesiredSegments { segments, known, underlay } = *wanted;
     let mut count = remove_others(netlink, segments, known)?;
@@ -69,7 +69,7 @@ fn repair(netlink: &Netlink, segment: &Segment, mtu: u32) -> Result<usize> {
     Ok(count + ensure_tunnel(netlink, segment, *local, mtu)? + ensure_remotes(netlink, &segment.tunnel(), remotes)?)
 }
 
-/// What the kernel has, asked for once for all of them.
+/// The kernel's links, addresses and tunnel entries, queried once for all segments.
 struct KernelState {
     links: BTreeMap<String, Link>,
     addresses: BTreeMap<u32, BTreeSet<(IpAddr, u8)>>,
@@ -91,7 +91,7 @@ impl KernelState {
         })
     }
 
-    /// Whether a segment is there as it should be.
+    /// Whether a segment exists in the kernel exactly as desired.
     fn has(&self, segment: &Segment, mtu: u32) -> bool {
         let bridge = segment.bridge();
         let Some(link) = self.links.get(&bridge.name) else { return false };
@@ -114,18 +114,18 @@ fn vxlan(segment: &Segment, local: IpAddr) -> Vxlan {
     Vxlan { vni: segment.number, port: VXLAN_PORT, local: Some(local), learning: false }
 }
 
-/// Nobody speaks from a tunnel: any link address will do that is no container's.
+/// Returns the MAC address of a segment's tunnel. Nothing sends from it, so any address that no container has will do.
 fn tunnel_mac(segment: &Segment) -> [u8; 6] {
     address_mac(segment.subnet.network())
 }
 
-/// What a tunnel has to know of containers elsewhere.
+/// Returns the neighbour and forwarding entries that a tunnel needs for these remote containers.
 fn entries(remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeSet<Forwarding>) {
     let neighbours = remotes.keys().map(|address| (*address, address_mac(*address))).collect();
     (neighbours, remotes.iter().map(|(address, underlay)| (address_mac(*address), *underlay)).collect())
 }
 
-/// The number of the network that a link of ours belongs to.
+/// Parses the network's number from the name of a segment's bridge or tunnel.
 pub fn parse_network_number(name: &str) -> Option<u32> {
     let digits = name.strip_prefix(SEGMENT_PREFIX).or_else(|| name.strip_prefix(SEGMENT_TUNNEL_PREFIX))?;
     let number = u32::from_str_radix(digits, 16).ok()?;
@@ -138,7 +138,7 @@ fn names(segments: &[Segment]) -> BTreeSet<String> {
     segments.iter().map(|segment| segment.bridge().name).chain(tunnels).collect()
 }
 
-/// Removes the interfaces of all other networks. The kernel is asked for its list only when it is not `known` which there are.
+/// Removes the interfaces of all networks that are not in `segments`. The kernel's links are listed only if `known` is `None`.
 fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segment]>) -> Result<usize> {
     let there = match known {
         Some(known) => names(known),
@@ -150,7 +150,8 @@ fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segmen
     Ok(count)
 }
 
-/// As long as packets may be on their way to other servers, unless somebody has said less.
+/// Returns a segment's MTU: the largest that the path to other servers allows, or the network's configured MTU if that is
+/// smaller.
 fn mtu(segment: &Segment, underlay: Option<&Link>) -> u32 {
     let outer = underlay.map_or(DEFAULT_MTU, |link| link.mtu);
     let most = match &segment.beyond {
@@ -198,7 +199,8 @@ fn new_tunnel(name: &str, wanted: &Vxlan, mtu: u32) -> Request {
     link_request(format!("add tunnel {name}"), message, NLM_F_CREATE | NLM_F_EXCL)
 }
 
-/// Puts the tunnel on its bridge, which learns nothing from it, and gives it all that is for addresses not here.
+/// Builds the requests that attach the tunnel to its bridge. The bridge learns no addresses from the tunnel, and floods frames
+/// for non-local addresses to it.
 fn attach(name: &str, index: u32, bridge: u32) -> [Request; 3] {
     let mut message = LinkMessage::default();
     message.header.index = index;
@@ -231,7 +233,7 @@ fn ensure_remotes(netlink: &Netlink, tunnel: &str, remotes: &BTreeMap<Ipv4Addr, 
     Ok(count)
 }
 
-/// Removes all of them.
+/// Removes the bridges and tunnels of all additional networks.
 pub fn clear(netlink: &Netlink) -> Result<()> {
     remove_others(netlink, &[], None).map(drop)
 }

@@ -27,7 +27,7 @@ use std::{
     },
 };
 
-/// A destination that only a default route leads to (RFC 5737). No packet is sent to it.
+/// An address that only a default route matches (RFC 5737). It is used for route lookups, and no packet is sent to it.
 const ROUTE_PROBE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
 /// Creates a delegated network namespace, which lives as long as the returned file.

@@ -1,4 +1,4 @@
-//! What a pod's links are called and to whom they lead, as values. Pure.
+//! Derives the names, addresses and routes of a pod's network interfaces. This module does no I/O.
 
 use crate::links::routing::{MAIN_TABLE, Path, Policy, PolicyAction};
 use api::{
@@ -9,48 +9,49 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// Links to further networks are numbered with so many bits.
+/// The number of bits for a link's number in the name of a link to an additional network.
 const NUMBER_BITS: u32 = 3;
-/// Names of the host's ends of links to further networks begin so.
+/// The name prefix of the host's ends of links to additional networks.
 pub const ADDITIONAL_PREFIX: &str = "rx";
 
-/// In a pod, rule 1000 + n has what comes from the address of link n routed by table 1000 + n.
+/// The base priority and table for source routing in a pod. Rule 1000 + n routes packets from the address of link n by table
+/// 1000 + n.
 const PRIORITY_SOURCE: u32 = 1_000;
 const SOURCE_TABLES: u32 = 1_000;
 
-/// One link of a pod: its ends, its address, and what is reached by it.
+/// One network interface of a pod: the names of both ends, its address and its routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodInterface<'a> {
-    /// Name of the end here.
+    /// The name of the host's end.
     pub host: String,
-    /// Name of the end in the pod.
+    /// The name of the pod's end.
     pub inside: String,
-    /// Bridge that the end here is on.
+    /// The bridge that the host's end is attached to.
     pub bridge: &'a str,
     /// The pod's address.
     pub address: Ipv4Addr,
-    /// Prefix length of its subnet.
+    /// The prefix length of the pod's subnet.
     pub prefix: u8,
     /// The bridge's address.
     pub gateway: Ipv4Addr,
-    /// What is reached through that.
+    /// The subnets that are routed through the gateway.
     pub routes: Vec<Ipv4Net>,
-    /// Tells it from the pod's others.
+    /// The interface's number, which is unique within the pod.
     pub number: u8,
-    /// Its IPv6 settings.
+    /// The interface's IPv6 settings, if its network has IPv6.
     pub ipv6: Option<&'a LinkIpv6>,
-    /// It is on a physical LAN, and `bridge` is the server's interface there.
+    /// Set if the interface is on a physical LAN. `bridge` then names the server's interface on that LAN.
     pub lan: Option<LinkLan>,
 }
 
 impl PodInterface<'_> {
-    /// Whether it is one to a further network, whose number may have been another's before.
+    /// Whether the interface belongs to an additional network. Another network may have used its number before.
     pub fn is_additional(&self) -> bool {
         self.host.starts_with(ADDITIONAL_PREFIX)
     }
 
-    /// What comes from its address goes out by it, also where another link leads to the world: who was asked from afar answers the way it
-    /// was asked. None: it leads there itself.
+    /// Returns the policy rule that routes packets from this interface's address through it, so that replies leave the way their
+    /// requests came. Returns `None` if the interface has the default route itself.
     pub fn source_rule(&self) -> Option<Policy> {
         let leads_out = self.routes.iter().any(|to| to.prefix_len() == 0);
         let action = PolicyAction::Table(self.table());
@@ -58,20 +59,20 @@ impl PodInterface<'_> {
         (!leads_out).then(|| Policy { priority, from: Some(self.address.into()), mark: None, invert: false, action })
     }
 
-    /// Its routes through the gateway, except the default route of the main table.
+    /// Returns the interface's routes through its gateway, except the default route of the main table.
     pub fn paths(&self) -> BTreeSet<Path> {
         let path = |table, to| Path { table, to, via: self.gateway };
         let main = self.routes.iter().filter(|to| to.prefix_len() > 0).map(|to| path(MAIN_TABLE, *to));
         main.chain(self.source_rule().map(|_| path(self.table(), Ipv4Net::default()))).collect()
     }
 
-    /// The routing table for what comes from its address.
+    /// Returns the routing table for packets from this interface's address.
     pub fn table(&self) -> u32 {
         SOURCE_TABLES + u32::from(self.number)
     }
 }
 
-/// All links of a pod: that to the cluster's network first, where there is one.
+/// Returns all interfaces of a pod. The one on the default network comes first, if there is one.
 pub fn pod_interfaces(pod: &PodLink) -> Vec<PodInterface<'_>> {
     let first = (pod.network == NetworkMode::Cluster).then(|| PodInterface {
         host: host_link(pod.id),
@@ -100,25 +101,25 @@ pub fn pod_interfaces(pod: &PodLink) -> Vec<PodInterface<'_>> {
     first.into_iter().chain(further).collect()
 }
 
-/// Every name that an end here of this pod's links can have.
+/// Returns every name that the host's end of one of this pod's links can have.
 pub fn names(id: InstanceId) -> impl Iterator<Item = String> {
     std::iter::once(host_link(id)).chain((0..=Attachment::MAX_PER_POD as u8).map(move |number| additional_link(id, number)))
 }
 
-/// Name of the host's end: `rv` and the id in hex. A name has room for 15 bytes (`IFNAMSIZ`); an id of more than 13 hex
-/// digits is written in base 36 behind `rw`, where the greatest takes 13.
+/// Returns the name of the host's end of a pod's link to the default network: `rv` and the id in hex. A name can have 15 bytes
+/// (`IFNAMSIZ`). An id with more than 13 hex digits is therefore written as `rw` and base 36, which needs at most 13 digits.
 pub fn host_link(id: InstanceId) -> String {
     let hex = id.to_string();
     if hex.len() <= 13 { format!("rv{hex}") } else { format!("rw{}", base36(id.0.into())) }
 }
 
-/// Name of the host's end of a link to a further network: the id and the link's number as one number in base 36, of which the greatest
-/// takes 13 digits too.
+/// Returns the name of the host's end of a link to an additional network. The id and the link's number are combined into one base
+/// 36 number, which also needs at most 13 digits.
 fn additional_link(id: InstanceId, number: u8) -> String {
     format!("{ADDITIONAL_PREFIX}{}", base36(u128::from(id.0) << NUMBER_BITS | u128::from(number)))
 }
 
-/// The pod a link belongs to.
+/// Parses the pod's id from the name of the host's end of a link.
 pub fn parse_host_link(name: &str) -> Option<InstanceId> {
     let id = match name.split_at_checked(2)? {
         ("rv", hex) => InstanceId(u64::from_str_radix(hex, 16).ok()?),

@@ -1,4 +1,5 @@
-//! Pods' own networks: a namespace with `lo`, and for each network of the pod a link whose other end is on that network's bridge.
+//! Sets up the networking of pods. Each pod has a namespace with `lo`, and for each of its networks a veth pair whose other end
+//! is on that network's bridge.
 
 pub mod delegated;
 pub mod interfaces;
@@ -44,33 +45,33 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The pod's end of its link to the cluster's network.
+/// The name of a pod's interface on the default network.
 const POD_INTERFACE: &str = "eth0";
-/// The loopback link's number in every namespace (`LOOPBACK_IFINDEX`).
+/// The interface index of `lo` in every namespace (`LOOPBACK_IFINDEX`).
 const LOOPBACK: u32 = 1;
 
-/// Where namespaces are held, and the socket of the server's own.
+/// The resources that are needed to set up and remove the networking of pods.
 pub struct Pods<'a> {
-    /// One file per pod.
+    /// The directory with one namespace file for each pod.
     pub directory: &'a Path,
-    /// In the server's namespace.
+    /// A netlink socket in the server's namespace.
     pub netlink: &'a Netlink,
-    /// What new namespaces are made from.
+    /// The namespace from which new ones are created.
     pub parent_ns: &'a ParentNamespace,
-    /// The program that changes rules.
+    /// The path of the `nft` program.
     pub nft: &'a Path,
-    /// TCP ports of managers and agents.
+    /// The TCP ports of managers and agents.
     pub control_ports: &'a [u16],
 }
 
 impl Pods<'_> {
-    /// Where its namespace is held.
+    /// Returns the path at which a pod's namespace is mounted.
     pub fn path(&self, id: InstanceId) -> PathBuf {
         self.directory.join(id.to_string())
     }
 
-    /// Makes a pod's namespace and links, or puts right what differs. A handful of messages for each, whatever else is there.
-    /// `former` is what it was before, as far as that is known.
+    /// Creates or repairs a pod's namespace and links, and returns the namespace's path. Each link costs a few netlink messages,
+    /// however many other pods there are. `former` is the pod's previous configuration, if known.
     pub fn ensure(&self, pod: &PodLink, former: Option<&PodLink>) -> Result<PathBuf> {
         let wires = pod_interfaces(pod);
         let bridges: Vec<Link> = wires.iter().map(|interface| self.bridge(interface)).collect::<Result<_>>()?;
@@ -94,7 +95,7 @@ impl Pods<'_> {
         };
         let ports: Vec<lan::Port<'_>> = lans.into_iter().map(port).collect();
         ports.iter().try_for_each(lan::Port::connect)?;
-        // Before the interfaces are up: their first packet has to pass the new rules.
+        // Load the rules before the interfaces come up, so that the first packet is already filtered.
         if let Some(relay) = &relay {
             namespace::run_inside(&relay.file, || {
                 table::apply(self.nft, &rules::lan::render_relay_table(&wires, self.control_ports))
@@ -128,8 +129,9 @@ impl Pods<'_> {
         self.directory.join(format!("{id}.relay"))
     }
 
-    /// Opens or creates the relay of a pod that needs one, and removes what the pod no longer needs of it. The namespace's real owner
-    /// decides, because a container that an earlier release started still runs in a namespace of the server's.
+    /// Opens or creates the pod's LAN relay if it needs one, and removes unneeded relay interfaces. The decision follows the
+    /// namespace's actual owner, because a container that an earlier release started still runs in a namespace that the server
+    /// owns.
     fn ensure_relay(&self, pod: &PodLink, namespace: &Namespace, wires: &[PodInterface<'_>]) -> Result<Option<Namespace>> {
         if !(is_on_lan(pod) && delegated::is_delegated(&namespace.file)?) {
             return self.remove_relay(pod.id).map(|()| None);
@@ -153,7 +155,7 @@ impl Pods<'_> {
         pod.delegated && namespace::open(&self.path(pod.id)).ok().flatten().is_some_and(check)
     }
 
-    /// The bridge or physical interface that a link is on.
+    /// Returns the bridge or physical interface that a pod's link attaches to.
     fn bridge(&self, interface: &PodInterface<'_>) -> Result<Link> {
         let link = self.netlink.link(interface.bridge)?;
         match interface.lan {
@@ -162,7 +164,8 @@ impl Pods<'_> {
         }
     }
 
-    /// Replaces the rules in a pod's namespace. Kernels before 5.16 have no egress hook: there the pod goes without.
+    /// Replaces the LAN filter in a pod's namespace. Kernels before 5.16 have no egress hook, so there the pod stays unfiltered
+    /// and a warning is logged.
     fn filter_lan(&self, namespace: &Namespace, wires: &[PodInterface<'_>]) {
         let text = rules::lan::render_pod_table(wires, self.control_ports);
         if let Err(error) = namespace::run_inside(&namespace.file, || table::apply(self.nft, &text)) {
@@ -170,12 +173,12 @@ impl Pods<'_> {
         }
     }
 
-    /// A socket in the namespace of a pod, if it has one.
+    /// Opens a netlink socket in a pod's namespace, or returns `None` if the pod has no namespace.
     fn open_netlink(&self, id: InstanceId) -> Result<Option<Netlink>> {
         namespace::open(&self.path(id))?.map(|file| namespace::run_inside(&file, Netlink::open)).transpose()
     }
 
-    /// Removes links that a pod is to have no more: of those that it had, or of all that there can be.
+    /// Removes a pod's links except those in `kept`. Tries the links of `former`, or every possible link name if that is unknown.
     fn remove_others(&self, id: InstanceId, former: Option<&PodLink>, kept: &[PodInterface<'_>]) -> Result<()> {
         let all = former
             .map_or_else(|| names(id).collect(), |pod| pod_interfaces(pod).into_iter().map(|interface| interface.host).collect());
@@ -183,11 +186,11 @@ impl Pods<'_> {
         self.netlink.batch(others.map(|name| remove_link_request(&name)).collect())
     }
 
-    /// Makes one link of a pod, or puts right what differs. One that had another address is made anew.
+    /// Creates or repairs one link of a pod. A link that had another address is recreated.
     fn ensure_link(&self, namespace: &Namespace, interface: &PodInterface<'_>, bridge: &Link) -> Result<()> {
         let known = || -> Result<bool> {
             let inside = namespace.netlink.link(&interface.inside)?;
-            // A MAC address that is not of our making says nothing of the address, and is put right in place.
+            // A MAC address that Roost did not derive reveals nothing about the link's IP address, so it is corrected in place.
             let mac = address_mac(interface.address);
             let same = |link: Link| link.mac == mac || !(interface.is_additional() || link.mac.starts_with(&mac[..2]));
             Ok(self.netlink.link(&interface.host)?.is_some() && inside.is_some_and(same))
@@ -204,7 +207,7 @@ impl Pods<'_> {
         namespace.netlink.batch(ipv6_requests(interface, index))
     }
 
-    /// Makes a namespace that leads nowhere, with its own loopback.
+    /// Creates an isolated namespace that has only a loopback interface.
     pub fn ensure_isolated(&self, pod: &PodLink) -> Result<PathBuf> {
         let namespace = self.namespace(pod)?;
         self.remove_others(pod.id, None, &[])?;
@@ -217,7 +220,7 @@ impl Pods<'_> {
         index(self.netlink, host)
     }
 
-    /// Makes the pair of links. What is left of a former pair is removed first.
+    /// Creates the veth pair. If parts of an earlier pair are in the way, removes them and retries.
     fn connect(&self, namespace: &Namespace, interface: &PodInterface<'_>, mtu: u32) -> Result<()> {
         match self.netlink.batch(vec![veth_request(namespace, interface, mtu)]) {
             Err(Error::Kernel { source, .. }) if source.raw_os_error() == Some(libc::EEXIST) => {}
@@ -227,11 +230,11 @@ impl Pods<'_> {
         self.netlink.batch(vec![remove_link_request(&interface.host), veth_request(namespace, interface, mtu)])
     }
 
-    /// Removes a pod's links and lets go of its namespace.
+    /// Removes a pod's links and unmounts its namespace.
     pub fn remove(&self, id: InstanceId, former: Option<&PodLink>) -> Result<()> {
         self.remove_others(id, former, &[])?;
         self.remove_relay(id)?;
-        // The kernel removes a namespace later, and a macvlan would hold its address until then.
+        // The kernel destroys a namespace asynchronously, and a macvlan would keep its address until then.
         if former.is_none_or(is_on_lan)
             && let Some(inside) = self.open_netlink(id)?
         {
@@ -240,7 +243,7 @@ impl Pods<'_> {
         namespace::remove(&self.path(id))
     }
 
-    /// Pods with a namespace or link here.
+    /// Returns the pods that have a namespace or a link on this server.
     pub fn observe(&self) -> Result<BTreeSet<InstanceId>> {
         let mut found: BTreeSet<_> = self.netlink.links()?.iter().filter_map(|link| parse_host_link(&link.name)).collect();
         let failed = |e| Error::kernel(format!("list {}", self.directory.display()), e);
@@ -255,7 +258,7 @@ impl Pods<'_> {
         Ok(found)
     }
 
-    /// Which of these pods have a link that is not there, not on its bridge, switched off, or without its address.
+    /// Returns the pods in `wanted` with a link that is missing, detached from its bridge, down, or without its address.
     pub fn find_broken(&self, wanted: &BTreeMap<InstanceId, PodLink>) -> Result<Vec<PodLink>> {
         let links = self.netlink.links()?;
         let links: HashMap<&str, &Link> = links.iter().map(|link| (link.name.as_str(), link)).collect();
@@ -269,11 +272,11 @@ impl Pods<'_> {
         Ok(wanted.values().filter(|pod| pod_interfaces(pod).iter().any(is_loose) || self.has_lost_link(pod)).cloned().collect())
     }
 
-    /// Gives both ends of every pod's link to the cluster's network this MTU.
+    /// Sets the MTU on both ends of every pod's link to the default network.
     pub fn set_mtu(&self, mtu: u32) -> Result<()> {
         for id in self.observe()? {
             let host = host_link(id);
-            // Its links to further networks are of those networks' size.
+            // Links to additional networks keep the MTU of their own network.
             let Some(link) = self.netlink.link(&host)? else { continue };
             if link.mtu != mtu {
                 self.netlink.batch(vec![mtu_request(&host, link.index, mtu)])?;
@@ -287,13 +290,13 @@ impl Pods<'_> {
         Ok(())
     }
 
-    /// Established TCP connections to the pod.
+    /// Counts the established inbound TCP connections of a pod.
     pub fn connections(&self, id: InstanceId) -> Result<u32> {
         let file = namespace::open(&self.path(id))?.ok_or(Error::NoPod(id))?;
         namespace::run_inside(&file, connections::count)
     }
 
-    /// Bytes received and sent by the pod: the host's ends see them the other way round.
+    /// Returns the bytes that a pod has received and sent. The counters of the host's ends are swapped to get the pod's view.
     pub fn traffic(&self, id: InstanceId, known: Option<&PodLink>) -> Result<(u64, u64)> {
         let hosts = known
             .map_or_else(|| vec![host_link(id)], |pod| pod_interfaces(pod).into_iter().map(|interface| interface.host).collect());
@@ -324,7 +327,7 @@ fn is_on_lan(pod: &PodLink) -> bool {
     pod.further.iter().any(|link| link.lan.is_some())
 }
 
-/// Switches a pod's link to a LAN on, with address and routes.
+/// Sets a pod's LAN interface up, and adds its address and routes.
 fn configure_lan(port: &lan::Port<'_>, pod: &PodLink) -> Result<()> {
     let inside = &port.namespace.netlink;
     inside.batch(ipv4_requests(port.interface, index(inside, &port.interface.inside)?, port.mtu()))?;
@@ -336,8 +339,8 @@ fn index(netlink: &Netlink, name: &str) -> Result<u32> {
     Ok(netlink.link(name)?.ok_or_else(gone)?.index)
 }
 
-/// Makes the pair in one message: the host's end here, the other in the pod's namespace. Its link address comes from the
-/// address, so that neighbours who remember a former pod with the same address are not misled.
+/// Builds one request that creates a veth pair, with one end on the host and the other in the pod's namespace. The pod's MAC
+/// address is derived from its IP address, so that ARP entries for an earlier pod with that address stay valid.
 fn veth_request(namespace: &Namespace, interface: &PodInterface<'_>, mtu: u32) -> Request {
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(interface.inside.clone()));
@@ -349,7 +352,7 @@ fn veth_request(namespace: &Namespace, interface: &PodInterface<'_>, mtu: u32) -
     link_request(format!("add link {}", interface.host), message, NLM_F_CREATE | NLM_F_EXCL)
 }
 
-/// Puts the host's end on the bridge and switches it on.
+/// Builds the requests that attach the host's end to the bridge and set it up.
 fn attach(host: &str, index: u32, bridge: &Link) -> Vec<Request> {
     let mut message = LinkMessage::default();
     message.header.index = index;
@@ -359,11 +362,11 @@ fn attach(host: &str, index: u32, bridge: &Link) -> Vec<Request> {
     vec![without_ipv6(host, index), link_request(format!("attach link {host}"), message, 0), bridge_port_request(host, index)]
 }
 
-/// How the bridge treats a pod's end. It takes nothing from it but what comes from the pod's own link address, which it is told (kernels
-/// before 5.18 do not look), learns no other, and gives it nothing that is meant for addresses it does not know.
+/// Builds the request that configures a pod's bridge port. The port is locked to the pod's own MAC address (kernels before 5.18
+/// ignore this), learns no other addresses, and receives no unknown unicast.
 ///
-/// It may send a packet back to where it came from: a pod that reaches itself through a published port, where the kernel filters bridged
-/// packets (`br_netfilter`, which Docker and Kubernetes load) and so leads them astray within the bridge.
+/// Hairpin mode lets a pod reach itself through a published port. That is needed when `br_netfilter`, which Docker and Kubernetes
+/// load, applies NAT to packets inside the bridge.
 fn bridge_port_request(host: &str, index: u32) -> Request {
     let mut message = LinkMessage::default();
     message.header.index = index;
@@ -386,7 +389,7 @@ fn switch_on_loopback() -> Request {
     link_request("switch on lo".into(), loopback, 0)
 }
 
-/// Switches on what is inside, with address and routes. Each is put in place of what was there.
+/// Builds the requests that set the pod's interface and `lo` up, with the address and routes. Existing entries are replaced.
 fn ipv4_requests(interface: &PodInterface<'_>, index: u32, mtu: u32) -> Vec<Request> {
     let mut inside = LinkMessage::default();
     inside.header.index = index;
@@ -407,7 +410,8 @@ fn ipv4_requests(interface: &PodInterface<'_>, index: u32, mtu: u32) -> Vec<Requ
         .collect()
 }
 
-/// Removes our routes that a link is to have no more. A link outlives them when the pod joins or leaves another network, or a rule goes.
+/// Removes Roost's routes that a link no longer needs. The link itself stays when the pod joins or leaves another network, or
+/// when a network rule is deleted.
 fn remove_old_routes(inside: &Netlink, interface: &PodInterface<'_>) -> Result<()> {
     let index = index(inside, &interface.inside)?;
     let mut orders: Vec<_> =
@@ -419,7 +423,7 @@ fn remove_old_routes(inside: &Netlink, interface: &PodInterface<'_>) -> Result<(
     inside.batch(orders)
 }
 
-/// The same for IPv6.
+/// Builds the requests for the IPv6 addresses, routes and policy rule of a pod's interface.
 fn ipv6_requests(interface: &PodInterface<'_>, index: u32) -> Vec<Request> {
     let Some((items, source)) = interface.ipv6.map(|settings| desired::pod_items(interface, settings)) else { return Vec::new() };
     // `EACCES`: the container has disabled IPv6 for itself, as `--sysctl` allows.

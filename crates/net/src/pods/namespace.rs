@@ -1,4 +1,4 @@
-//! Network namespaces that outlive who made them: each is held by a bind mount on a file.
+//! Persistent network namespaces. Each is bind-mounted on a file, so that it outlives the process that created it.
 
 use crate::{
     error::{Error, Result},
@@ -21,42 +21,43 @@ use std::{
     thread,
 };
 
-/// A namespace and a socket in it.
+/// An open network namespace, with a netlink socket in it.
 pub struct Namespace {
-    /// Keeps it, and names it to the kernel.
+    /// The namespace's descriptor, which keeps it alive and identifies it in kernel requests.
     pub file: File,
-    /// Speaks to the kernel inside it.
+    /// A netlink socket inside the namespace.
     pub netlink: Netlink,
-    /// It was made just now.
+    /// Whether the namespace was just created.
     pub new: bool,
 }
 
 /// The user namespace that owns a new network namespace.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Owner {
-    /// The agent's own.
+    /// The agent's own user namespace.
     Server,
-    /// A new one, for an unprivileged system container. See [`delegated`].
+    /// A new user namespace, for an unprivileged system container. See [`delegated`].
     Container,
 }
 
-/// Buckets of a pod's own table of TCP sockets. The kernel lists a namespace's sockets by walking its whole table, which by default is
-/// that of the machine with a quarter of a million buckets: tens of milliseconds. This many are walked in a tenth of one,
-/// take 128 KiB, and serve tens of thousands of connections.
+/// The number of buckets in a pod's private hash table of TCP sockets. To list a namespace's sockets, the kernel walks its whole
+/// table. By default that is the machine's table with 250,000 buckets, which takes tens of milliseconds. A table of this size is
+/// walked in 0.1 ms, uses 128 KiB, and suits tens of thousands of connections.
 const SOCKET_BUCKETS: &str = "16384";
-/// The last group that `ping_group_range` takes (icmp(7)).
+/// The highest group id that `ping_group_range` accepts (icmp(7)).
 const GROUPS_MAX: u32 = 2_147_483_647;
 
-/// A namespace that others are made from: only there is it said how large their tables are.
+/// The namespace from which the others are created. The size of a new namespace's TCP hash table can only be set in its parent.
 pub struct ParentNamespace {
     file: Option<File>,
-    /// Directories that hold namespaces and have been seen to be mounts of their own. Locked while one is made one: a second mount
-    /// would hide the namespaces that are mounted on the first.
+    /// The namespace directories that are known to be mount points. The lock is held while a directory is mounted, because a
+    /// second mount would hide the namespaces on the first.
     mounted_dirs: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl ParentNamespace {
-    /// Makes one. A kernel before 6.1 has no such setting; then pods share the machine's table.
+    /// Creates the parent namespace. Kernels before 6.1 lack the sysctl for the table size, and pods then share the machine's
+    /// table.
     pub fn new() -> Result<Self> {
         let failed = |e: io::Error| Error::kernel("make a network namespace", e);
         on_own_thread(|| {
@@ -70,7 +71,7 @@ impl ParentNamespace {
     }
 }
 
-/// The namespace held at `path`, made if it is not there.
+/// Opens the namespace that is mounted at `path`, or creates it.
 pub fn ensure(path: &Path, parent_ns: &ParentNamespace) -> Result<Namespace> {
     ensure_owned(path, parent_ns, Owner::Server)
 }
@@ -86,7 +87,7 @@ pub fn ensure_owned(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> R
     Ok(Namespace { file, netlink, new: true })
 }
 
-/// The namespace held at `path`; None if there is no file, or only a plain one whose mount is gone.
+/// Opens the namespace that is mounted at `path`. Returns `None` if the file is missing or is no longer a mount point.
 pub fn open(path: &Path) -> Result<Option<File>> {
     let failed = |e: io::Error| Error::kernel(format!("open {}", path.display()), e);
     let file = match File::open(path) {
@@ -97,7 +98,7 @@ pub fn open(path: &Path) -> Result<Option<File>> {
     Ok((kind == NSFS_MAGIC).then_some(file))
 }
 
-/// Makes a namespace and holds it at `path`.
+/// Creates a namespace and bind-mounts it at `path`. Returns a netlink socket inside it.
 fn create(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Netlink> {
     let failed = |e: io::Error| Error::kernel(format!("make a network namespace at {}", path.display()), e);
     if let Some(directory) = path.parent() {
@@ -117,9 +118,10 @@ fn create(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Netl
             Owner::Container => setns(delegated::create().map_err(failed)?, CloneFlags::CLONE_NEWNET),
         };
         entered.map_err(|e| failed(e.into()))?;
-        // Programs that are not root may listen on port 80 in a namespace that is theirs alone, as in docker (ip-sysctl, kernel docs).
+        // As in Docker, unprivileged programs may listen on low ports such as 80, because the namespace is theirs alone
+        // (ip-sysctl in the kernel docs).
         sysctl::ensure("net/ipv4/ip_unprivileged_port_start", 0)?;
-        // And root of a user namespace, who holds no power over the network, may ping, as in docker.
+        // As in Docker, allow ping sockets, so that root in a user namespace can ping without network capabilities.
         sysctl::ensure_range("net/ipv4/ping_group_range", 0, GROUPS_MAX)?;
         let netlink = Netlink::open()?;
         mount(Some("/proc/thread-self/ns/net"), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)
@@ -127,14 +129,14 @@ fn create(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Netl
         Ok(netlink)
     });
     if made.is_err() {
-        // Best effort: the error that is told is the first.
+        // The cleanup is best effort, because the original error is the one to report.
         let _ = fs::remove_file(path);
     }
     made
 }
 
-/// Makes the directory a mount of its own, so that who starts a container can let go of all the namespaces in it at once: else each start
-/// reads and copies the mounts of all pods there are. One with something in it stays as it is.
+/// Bind-mounts the directory on itself, so that a starting container can unmount all namespaces in it at once. Otherwise every
+/// start would read and copy the mounts of all pods. A directory that is not empty is left as it is.
 fn make_mount_point(directory: &Path) -> io::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let held = mounts.lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == directory));
@@ -145,7 +147,7 @@ fn make_mount_point(directory: &Path) -> io::Result<()> {
     Ok(mount(None::<&str>, directory, None::<&str>, MsFlags::MS_PRIVATE, None::<&str>)?)
 }
 
-/// Lets go of the namespace held at `path`. Nothing there is fine.
+/// Unmounts the namespace at `path` and deletes the file. Succeeds if there is none.
 pub fn remove(path: &Path) -> Result<()> {
     let failed = |e: io::Error| Error::kernel(format!("remove {}", path.display()), e);
     match umount2(path, MntFlags::MNT_DETACH) {
@@ -166,7 +168,7 @@ pub fn run_inside<T: Send>(namespace: &File, work: impl FnOnce() -> Result<T> + 
     })
 }
 
-/// Runs `work` on a thread of its own, which may change its namespace without harm to anybody.
+/// Runs `work` on a new thread, which can change its namespace without affecting other threads.
 fn on_own_thread<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("netns".into()).spawn_scoped(scope, work);

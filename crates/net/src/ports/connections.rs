@@ -1,4 +1,4 @@
-//! Counting connections to a pod from the kernel's list of sockets.
+//! Counts the connections to a pod, from the kernel's socket tables.
 
 use crate::error::{Error, Result};
 use std::{collections::BTreeSet, fs, io, path::Path};
@@ -10,13 +10,13 @@ const LISTEN: &str = "0A";
 /// The most processes of one pod whose sockets are read. A drain counts ten times a second, and servers listen in their first processes.
 const PROCESSES_MAX: usize = 256;
 
-/// Established connections to servers in the calling thread's network namespace.
+/// Counts the established inbound connections in the calling thread's network namespace.
 pub fn count() -> Result<u32> {
     Ok(count_established(&read_tables()?, |_| true))
 }
 
-/// Established connections to the ports that a process or its descendants listen on, in the calling thread's network namespace.
-/// A process that has ended has none.
+/// Counts the established connections to the ports that a process or its descendants listen on, in the calling thread's network
+/// namespace. Returns 0 if the process has exited.
 pub fn count_of_process(pid: u32) -> u32 {
     let sockets = socket_inodes(pid);
     count_established(&read_tables().unwrap_or_default(), |inode| sockets.contains(inode))
@@ -50,11 +50,11 @@ fn read_tables() -> Result<String> {
     Ok(tables)
 }
 
-/// Established connections in such tables that came in: those on a port that somebody listens on. What the pod itself
-/// opened to others, and what its own programs say to each other on 127.0.0.1, keeps nobody from stopping it.
+/// Counts the established inbound connections in `/proc/net/tcp` tables, which are those on a listening port. Outbound and
+/// loopback connections are ignored, because they should not delay a pod's stop.
 ///
-/// A connection that the program has closed counts until the client has acknowledged the rest of the response, because removing the
-/// pod's network would cut that off. `is_own` selects the listening sockets by their inode numbers.
+/// A connection that the program has closed counts until the client has acknowledged the rest of the response, because removing
+/// the pod's network would cut that off. `is_own` selects the listening sockets by their inode numbers.
 fn count_established(tables: &str, is_own: impl Fn(&str) -> bool) -> u32 {
     let rows = || {
         tables.lines().filter_map(|line| {
@@ -69,7 +69,8 @@ fn count_established(tables: &str, is_own: impl Fn(&str) -> bool) -> u32 {
     open.filter(|(address, port, ..)| served.contains(port) && !is_loopback(address)).count().try_into().unwrap_or(u32::MAX)
 }
 
-/// Addresses are printed as words of four bytes in the machine's order: 127.0.0.1 is `0100007F` on little-endian machines.
+/// Whether a hex address from `/proc/net/tcp` is a loopback address. The kernel prints 32-bit words in native byte order, so
+/// 127.0.0.1 is `0100007F` on little-endian machines.
 fn is_loopback(address: &str) -> bool {
     let words: Vec<_> =
         address.as_bytes().chunks(8).filter_map(|word| u32::from_str_radix(str::from_utf8(word).ok()?, 16).ok()).collect();

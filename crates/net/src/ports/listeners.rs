@@ -1,4 +1,4 @@
-//! Who listens on the server itself: the kernel's lists of sockets, and the processes that have them open.
+//! Finds the programs that listen on the server's own ports, from the kernel's socket tables and the processes' descriptors.
 
 use api::{report::HeldPort, spec::Protocol};
 use std::{
@@ -7,15 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The lists (proc(5)): protocol, whether of IPv6, and the state of a socket that waits for whoever comes.
+/// The socket tables in `/proc/net` (proc(5)): the file name, the protocol, and the state code of a listening socket.
 const SOCKET_TABLES: [(&str, Protocol, &str); 4] =
     [("tcp", Protocol::Tcp, "0A"), ("tcp6", Protocol::Tcp, "0A"), ("udp", Protocol::Udp, "07"), ("udp6", Protocol::Udp, "07")];
-/// More than this are not told.
+/// The maximum number of ports that are reported.
 const MAX_PORTS: usize = 4096;
-/// Has a socket that no process has, as a tunnel or a file server in the kernel does.
+/// The program name that is reported for a socket without a process, such as that of an in-kernel tunnel or file server.
 const KERNEL: &str = "the kernel";
 
-/// A socket that waits on a port for IPv4.
+/// A listening socket that accepts IPv4 traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Listener {
     port: u16,
@@ -23,12 +23,13 @@ struct Listener {
     inode: u64,
 }
 
-/// The listeners of last time, and whose they were: to find that out takes a look at every process.
+/// The listeners at the last scan, and the programs that own them. They are cached because finding the owners requires a scan of
+/// every process.
 #[derive(Default)]
 pub struct ListenerCache(Vec<Listener>, Vec<HeldPort>);
 
 impl ListenerCache {
-    /// Every port in use in the calling thread's network namespace, other than by this process itself.
+    /// Returns every port that is in use in the calling thread's network namespace, except those of this process.
     pub fn held(&mut self) -> Vec<HeldPort> {
         let listeners = listeners();
         if self.0 != listeners {
@@ -42,7 +43,7 @@ impl ListenerCache {
 fn listeners() -> Vec<Listener> {
     let mut listeners = Vec::new();
     for (list, protocol, state) in SOCKET_TABLES {
-        // A kernel without IPv6 has half of them.
+        // A kernel without IPv6 lacks the `tcp6` and `udp6` tables.
         let text = fs::read_to_string(Path::new("/proc/thread-self/net").join(list)).unwrap_or_default();
         listeners.extend(parse_table(&text, protocol, state));
     }
@@ -70,7 +71,7 @@ fn resolve_owners(listeners: &[Listener]) -> Vec<HeldPort> {
     all
 }
 
-/// The listeners of one list.
+/// Parses the listeners in one socket table. `waiting` is the state code of a listening socket.
 fn parse_table(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
     let one = |line: &str| {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -82,7 +83,8 @@ fn parse_table(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
     list.lines().skip(1).filter_map(one).collect()
 }
 
-/// Addresses are printed as words of four bytes in the machine's order. `::` hears IPv4 as well, and so does `::ffff:0:0/96`.
+/// Whether a socket bound to this hex address receives IPv4 traffic, as those on `::` and `::ffff:0:0/96` also do. The kernel
+/// prints 32-bit words in native byte order.
 fn accepts_ipv4(address: &str) -> bool {
     let mapped = format!("{:08X}", 0xffffu32.to_be());
     address.len() == 8
@@ -90,7 +92,7 @@ fn accepts_ipv4(address: &str) -> bool {
         || (address.starts_with("0000000000000000") && address[16..].starts_with(&mapped))
 }
 
-/// Process and program by the number of each socket that a process of this network has open.
+/// Maps the inode of each socket that a process in this network namespace has open to that process's pid and program name.
 fn owners(own: u32) -> BTreeMap<u64, (u32, String)> {
     let here = fs::read_link("/proc/thread-self/ns/net").ok();
     let mut owners = BTreeMap::new();
@@ -98,13 +100,15 @@ fn owners(own: u32) -> BTreeMap<u64, (u32, String)> {
         let (process, Some(pid)) = (entry.path(), entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok())) else {
             continue;
         };
-        // Containers are passed over by one look. This process may be in several networks.
+        // One `readlink` is enough to skip a container's process. This process is never skipped, because its threads may be in
+        // several namespaces.
         if pid != own && fs::read_link(process.join("ns/net")).ok() != here {
             continue;
         }
         let program = fs::read_to_string(process.join("comm")).unwrap_or_default().trim().to_owned();
         for inode in sockets(&process) {
-            // Of a socket that was handed on, its last holder is the one people know: a service, not the init that opened it.
+            // For an inherited socket, report the process with the highest pid. Users recognise the service, not the init system
+            // that opened the socket.
             let last = owners.entry(inode).or_insert_with(|| (pid, program.clone()));
             if last.0 < pid {
                 *last = (pid, program.clone());
@@ -114,7 +118,7 @@ fn owners(own: u32) -> BTreeMap<u64, (u32, String)> {
     owners
 }
 
-/// Numbers of the sockets a process has open; none once it has ended.
+/// Returns the inodes of the sockets that a process has open, or none if it has exited.
 fn sockets(process: &Path) -> Vec<u64> {
     let number = |link: PathBuf| link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
     let files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();

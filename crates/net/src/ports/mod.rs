@@ -1,7 +1,7 @@
-//! Ports of the server itself: which of them its programs have, and those that are published, kept from them.
+//! The server's own ports: reports which ones other programs use, and reserves the published ones.
 //!
-//! A published port is led to pods before any program could hear of it. So a socket is bound to it that nobody listens on, and a program
-//! that wants the port is told that it is in use, as it would be by any other.
+//! Traffic to a published port is forwarded to pods before any local program could receive it. Roost therefore binds a socket to
+//! the port without listening, so that a program that tries to use the port gets the usual `EADDRINUSE`.
 
 pub mod connections;
 pub mod listeners;
@@ -19,13 +19,13 @@ use std::{
     sync::Mutex,
 };
 
-/// The bridge's own DNS server has this port at the bridge's address, which is never led away; a socket for all addresses would be in
-/// its way.
+/// The DNS port, which is never reserved. Roost's DNS server uses it on the bridge's address, where traffic is never forwarded,
+/// and a wildcard socket would conflict with that server.
 const DNS: u16 = 53;
-/// Who has a port of ours.
+/// The program name that is reported for Roost's own ports.
 const OWN_PROGRAM: &str = "roost";
 
-/// The ports of the server that this process is on. Call from threads of its network namespace.
+/// Reserves and inspects the ports of the local server. Call it from threads in the server's network namespace.
 #[derive(Default)]
 pub struct ServerPorts {
     reserved: Mutex<BTreeMap<(u16, Protocol), OwnedFd>>,
@@ -48,7 +48,8 @@ impl driver::Ports for ServerPorts {
             }
         }
         let ours = own.into_iter().map(|(port, protocol)| HeldPort { port, protocol, program: OWN_PROGRAM.to_owned() });
-        // One that cannot be bound may just as well be the local end of some connection, which is in nobody's way.
+        // A port that cannot be bound may only be the local end of an outbound connection. That is no conflict, so report only
+        // listeners.
         let theirs = if open.is_empty() { Vec::new() } else { self.held() };
         ours.chain(theirs.into_iter().filter(|held| open.contains(&(held.port, held.protocol)))).collect()
     }

@@ -1,4 +1,5 @@
-//! Whether an address is in use on one of the server's links: an ARP probe (RFC 5227), which machines with a firewall answer too.
+//! Checks whether an address is in use on one of the server's links. It uses an ARP probe (RFC 5227), which even machines with a
+//! firewall answer.
 
 use api::network::{
     connectivity::Outcome,
@@ -17,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-/// Probes that are sent, and the wait after each. An answer on a link takes about a millisecond.
+/// The number of probes to send, and below it the wait after each. A reply on a local link takes about a millisecond.
 const PROBES: u32 = 3;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(150);
 /// The Ethernet type of ARP, and the start of a request about IPv4 over Ethernet (RFC 826).
@@ -29,14 +30,15 @@ fn own_links() -> io::Result<Vec<InterfaceAddress>> {
     Ok(getifaddrs()?.filter(|one| one.flags.contains(InterfaceFlags::IFF_BROADCAST) && !is_ours(&one.interface_name)).collect())
 }
 
-/// The subnets in which this server has neighbours.
+/// Returns the IPv4 subnets that this server is directly connected to, except Roost's own.
 pub fn connected_subnets() -> Vec<Ipv4Net> {
     let all = own_links().into_iter().flatten().filter_map(|one| subnet(&one));
     let shared = all.filter(|own| own.prefix_len() < 32 && !own.addr().is_link_local()).map(|own| own.trunc());
     shared.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
 
-/// Fine: somebody has the address, perhaps this server. Silent: nobody has. Refused: no machine on these links can have it.
+/// Checks whether `address` is in use. Returns `Fine` if a machine has it (perhaps this server), `Silent` if none replies, and
+/// `Refused` if it is not a host address of any connected subnet.
 pub fn check_address(address: Ipv4Addr) -> io::Result<Outcome> {
     let all = own_links()?;
     let subnets: Vec<(&str, Ipv4Net)> =
@@ -65,7 +67,7 @@ fn probe(link: &LinkAddr, address: Ipv4Addr) -> io::Result<Outcome> {
     bind(raw.as_raw_fd(), link)?;
     raw.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let mac = link.addr().unwrap_or_default();
-    // The sender's address is 0.0.0.0, so that the probe changes nobody's ARP cache.
+    // The sender's address is 0.0.0.0, so that the probe does not change any ARP cache.
     let request = [&[0xff; 6][..], &mac, &REQUEST, &mac, &[0; 10], &address.octets()].concat();
     for _ in 0..PROBES {
         sendto(raw.as_raw_fd(), &request, link, MsgFlags::empty())?;

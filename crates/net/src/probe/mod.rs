@@ -1,4 +1,4 @@
-//! Tries whether packets arrive, from the server or from a pod.
+//! Connectivity probes (ping, TCP, ARP and DNS), sent from the server or from a pod.
 
 mod arp;
 
@@ -17,15 +17,15 @@ use std::{
     time::Duration,
 };
 
-/// An answer within one data centre takes a millisecond, around the world a third of a second.
+/// The timeout for one probe. A reply takes about a millisecond within a data centre, and a third of a second around the world.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A lost packet is no broken link.
+/// The number of pings to try, so that one lost packet does not count as a broken link.
 const PING_ATTEMPTS: u16 = 2;
-/// Bytes of an IPv4 header without options, and of an ICMP header (RFC 791, RFC 792).
+/// The size of an IPv4 header without options plus an ICMP header (RFC 791, RFC 792).
 const HEADER_BYTES: usize = 20 + 8;
-/// Bytes of a short ping's text, as ping(8) has them.
+/// The payload size of a normal ping, as in ping(8).
 const DEFAULT_PAYLOAD_BYTES: usize = 56;
-/// ICMP types of an echo and its answer.
+/// The ICMP types of an echo request and an echo reply.
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
 
@@ -51,7 +51,7 @@ fn run_probe(trial: &ProbeKind) -> Result<Outcome> {
     match done {
         Ok(outcome) => Ok(outcome),
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(Outcome::Silent),
-        // Somebody on the way said so.
+        // A router on the path reported the host as unreachable.
         Err(error) if error.raw_os_error() == Some(libc::EHOSTUNREACH) => Ok(Outcome::Silent),
         Err(error) => Err(Error::kernel("try it", error)),
     }
@@ -87,7 +87,7 @@ fn ping(to: Ipv4Addr, whole: bool) -> io::Result<Outcome> {
     Ok(Outcome::Silent)
 }
 
-/// Waits for an answer to one of ours: the socket hears others' too.
+/// Waits for the echo reply with this `id`. The raw socket also receives the replies for other programs.
 fn wait_for_reply(socket: &UdpSocket, id: [u8; 2]) -> io::Result<()> {
     let mut packet = [0; 64];
     loop {
@@ -119,7 +119,7 @@ fn checksum(message: &[u8]) -> [u8; 2] {
     (!(sum as u16)).to_be_bytes()
 }
 
-/// Asks for the addresses of a name (RFC 1035, 4.1).
+/// Queries the DNS server `at` for the IPv4 addresses of `name` (RFC 1035, 4.1).
 fn resolve(at: Ipv4Addr, name: &str) -> io::Result<Outcome> {
     let id = base::env::random_bytes::<2>();
     let mut question = vec![id[0], id[1], 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];

@@ -1,12 +1,12 @@
-//! The last endpoints of peers behind NAT, kept on the disk.
+//! Persists the last endpoints of peers behind NAT.
 //!
-//! Such a peer does not notice that this server has restarted until its session expires, minutes later. Its keepalives hold the NAT mapping
-//! open meanwhile, so this server can begin a new session at the remembered endpoint.
+//! Such a peer does not notice that this server has restarted until its session expires, minutes later. Its keepalives hold the
+//! NAT mapping open meanwhile, so this server can start a new session at the saved endpoint.
 
 use api::network::wireguard::PublicKey;
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::PathBuf};
 
-/// One file for each interface that has such peers, in this directory.
+/// The directory of saved endpoints, with one file for each interface that has peers behind NAT.
 pub struct Endpoints(pub PathBuf);
 
 impl Endpoints {
@@ -14,12 +14,12 @@ impl Endpoints {
         self.0.join(format!("{link}.endpoints"))
     }
 
-    /// What was saved. A file that is missing or damaged only delays the first session.
+    /// Loads a link's saved endpoints. A missing or damaged file yields none, which only delays the first session.
     pub fn load(&self, link: &str) -> BTreeMap<PublicKey, SocketAddr> {
         fs::read(self.file(link)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Replaces what was saved.
+    /// Replaces a link's saved endpoints. A failure is only logged.
     pub fn save(&self, link: &str, endpoints: &BTreeMap<PublicKey, SocketAddr>) {
         if endpoints.is_empty() {
             let _ = fs::remove_file(self.file(link));

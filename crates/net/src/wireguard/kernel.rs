@@ -1,4 +1,4 @@
-//! The kernel's own WireGuard, asked by generic netlink (`linux/wireguard.h`).
+//! Controls the kernel's WireGuard through generic netlink (`linux/wireguard.h`).
 
 use super::state::{LinkState, LinkUpdate, PeerState, PeerUpdate};
 use crate::{
@@ -15,13 +15,13 @@ use std::{
     sync::Mutex,
 };
 
-// Of `linux/genetlink.h`: the controller, which knows the others by name.
+// Constants from `linux/genetlink.h` for the controller, which resolves family names to ids.
 const CONTROLLER: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
 const FAMILY_ID: u16 = 1;
 const FAMILY_NAME: u16 = 2;
 
-// Of `linux/wireguard.h`.
+// Constants from `linux/wireguard.h`.
 const FAMILY: &[u8] = b"wireguard\0";
 const GET_DEVICE: u8 = 0;
 const SET_DEVICE: u8 = 1;
@@ -44,14 +44,14 @@ const ALLOWED_FAMILY: u16 = 1;
 const ALLOWED_ADDRESS: u16 = 2;
 const ALLOWED_LENGTH: u16 = 3;
 
-/// Bytes about peers in one message: an attribute has 64 KiB at most.
+/// The maximum size of the peer list in one message. An attribute can hold at most 64 KiB.
 const PEERS_BYTES_MAX: usize = 32 * 1024;
-/// A subnet takes 28 bytes at most, and so a peer with more than this has its own messages.
+/// The maximum number of subnets in one peer entry, at up to 28 bytes each. A peer with more is split over several entries.
 const SUBNETS_MAX: usize = 1000;
-/// Messages about a link's peers that are read at most.
+/// The maximum number of messages that are read from the dump of one link.
 const MESSAGES_MAX: usize = 1 << 20;
 
-/// Speaks with the kernel's WireGuard in the namespace in which it was opened.
+/// A client for the kernel's WireGuard, in the namespace in which it was opened.
 pub struct Kernel(Mutex<RawSocket>);
 
 impl Kernel {
@@ -60,7 +60,7 @@ impl Kernel {
         Ok(Self(Mutex::new(socket)))
     }
 
-    /// How a link is.
+    /// Returns the current state of a link.
     pub fn state(&self, name: &str) -> Result<LinkState> {
         let mut socket = self.0.lock().ignore_poison();
         let asked = family(&mut socket).and_then(|family| {
@@ -74,7 +74,7 @@ impl Kernel {
         Ok(state)
     }
 
-    /// Changes a link.
+    /// Applies an update to a link.
     pub fn update(&self, name: &str, order: &LinkUpdate) -> Result<()> {
         let mut socket = self.0.lock().ignore_poison();
         let mut done = || -> io::Result<()> {
@@ -94,7 +94,7 @@ fn link_name(name: &str) -> Vec<u8> {
     attribute(DEVICE_NAME, &[name.as_bytes(), &[0]].concat())
 }
 
-/// The number that WireGuard has on this kernel since it was loaded.
+/// Looks up WireGuard's generic netlink family id, which the kernel assigns when the module is loaded.
 fn family(socket: &mut RawSocket) -> io::Result<u16> {
     socket.send(CONTROLLER, 0, [GET_FAMILY, 1, 0, 0], &attribute(FAMILY_NAME, FAMILY))?;
     let answers = socket.receive()?;
@@ -109,13 +109,14 @@ fn find(body: &[u8], wanted: u16) -> Option<&[u8]> {
     attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
-/// An acknowledgement is an error with the number 0.
+/// Waits for an acknowledgement, which is an error message with the code 0.
 fn wait_for_ack(socket: &mut RawSocket) -> io::Result<()> {
     let refused = socket.receive()?.iter().map(|(_, body)| parse_error(body)).find(|error| error.raw_os_error() != Some(0));
     refused.map_or(Ok(()), Err)
 }
 
-/// What makes an order, in messages that are not too long. Removals are first: what is taken from one peer may be given to another.
+/// Encodes an update as messages that stay within the size limit. Removals come first, because a subnet may move from one peer to
+/// another.
 fn encode_update(order: &LinkUpdate) -> Vec<Vec<u8>> {
     let key = order.private_key.iter().map(|key| attribute(DEVICE_PRIVATE_KEY, key.bytes()));
     let port = order.listen_port.iter().map(|port| attribute(DEVICE_PORT, &port.to_ne_bytes()));
@@ -131,7 +132,7 @@ fn encode_update(order: &LinkUpdate) -> Vec<Vec<u8>> {
     contents
 }
 
-/// A peer as one element of a list, or several that each add to it.
+/// Encodes a peer as one list element, or as several if it has many subnets.
 fn write_peer(order: &PeerUpdate) -> Vec<Vec<u8>> {
     let element = |key: &PublicKey, flags: u32, rest: &[u8]| {
         let own = [attribute(PEER_KEY, &key.0), attribute(PEER_FLAGS, &flags.to_ne_bytes())].concat();
@@ -162,7 +163,7 @@ fn write_subnet(subnet: &IpNet) -> Vec<u8> {
     attribute(NESTED, &parts.concat())
 }
 
-/// As `struct sockaddr_in` or `sockaddr_in6`.
+/// Encodes an endpoint as a `struct sockaddr_in` or `sockaddr_in6`.
 fn write_endpoint(endpoint: SocketAddr) -> Vec<u8> {
     let port = endpoint.port().to_be_bytes();
     match endpoint {
@@ -184,7 +185,8 @@ fn read_endpoint(bytes: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, port))
 }
 
-/// Adds what one message says. A peer with many subnets goes on in the next, with its key and nothing else but those.
+/// Merges one message of a dump into `state`. A peer with many subnets continues in the next message, with only its key and the
+/// remaining subnets.
 fn read_link(state: &mut LinkState, message: &[u8], now: u64) {
     for (kind, value) in attributes(message) {
         match kind {
@@ -204,7 +206,7 @@ fn read_peer(state: &mut LinkState, bytes: &[u8], now: u64) -> Option<()> {
         match kind {
             PEER_ENDPOINT => peer.endpoint = read_endpoint(value),
             PEER_KEEP_ALIVE => peer.keep_alive = value.try_into().map_or(0, u16::from_ne_bytes),
-            // Seconds since 1970, and 0 for never.
+            // The time of the last handshake is in seconds since 1970, with 0 for never.
             PEER_SESSION => peer.session_seconds = Some(number(value)).filter(|at| *at > 0).map(|at| now.saturating_sub(at)),
             PEER_RECEIVED => peer.received = number(value),
             PEER_SENT => peer.sent = number(value),

@@ -1,4 +1,5 @@
-//! Key pairs of a server's links. They are made here, kept in files for root only, and nothing but public halves is ever told.
+//! The key pairs of a server's WireGuard links. They are generated locally and stored in files that only root can read. Only
+//! public keys leave the server.
 
 use crate::error::{Error, Result};
 use api::network::{
@@ -15,27 +16,27 @@ use std::{
     path::PathBuf,
 };
 
-/// The secret half of a key pair. It has no text, so that none gets into a log.
+/// A WireGuard private key. It has no text form, so that it cannot end up in a log.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrivateKey([u8; 32]);
 
 impl PrivateKey {
-    /// A new one.
+    /// Generates a new random key.
     pub fn random() -> Self {
         Self(x25519::StaticSecret::from(base::env::random_bytes()).to_bytes())
     }
 
-    /// As the cipher wants it.
+    /// Returns the key as the type that the crypto library uses.
     pub fn secret(&self) -> x25519::StaticSecret {
         x25519::StaticSecret::from(self.0)
     }
 
-    /// As the kernel wants it.
+    /// Returns the raw bytes, as the kernel expects them.
     pub const fn bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// The half that others may know.
+    /// Derives the public key.
     pub fn public(&self) -> PublicKey {
         PublicKey(x25519::PublicKey::from(&self.secret()).to_bytes())
     }
@@ -47,29 +48,31 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// The keys of this server's links, two files for each at most: `<link>.key`, and `<link>.next` while it is being changed.
+/// The key store of this server's links. Each link has `<link>.key`, and also `<link>.next` during a key rotation.
 #[derive(Clone, Debug)]
 pub struct Keys {
     directory: PathBuf,
 }
 
 impl Keys {
-    /// Keeps them in this directory, which is made when there is something to keep.
+    /// Uses `directory` as the key store. It is created when the first key is written.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into() }
     }
 
-    /// The public key of a link, whose pair is made if there is none.
+    /// Returns a link's public key, and generates its key pair if it has none.
     pub fn public(&self, link: &str) -> Result<PublicKey> {
         Ok(self.private(link)?.public())
     }
 
-    /// The public key that a link is to have next. The pair is made beside the one in use, once: asking again gives the same.
+    /// Returns the public key that a link will have after its rotation. The next key pair is generated on the first call, and
+    /// later calls return the same key.
     pub fn next(&self, link: &str) -> Result<PublicKey> {
         Ok(self.ensure(&format!("{link}.next"))?.public())
     }
 
-    /// Takes the next pair into use, and forgets the old one. The link has it after its next `ensure`. Without a next pair nothing changes.
+    /// Replaces the current key pair with the next one, if there is one. The link uses it after its next `ensure`. Returns the
+    /// current public key.
     pub fn promote_next(&self, link: &str) -> Result<PublicKey> {
         let (next, own) = (self.directory.join(format!("{link}.next")), self.directory.join(format!("{link}.key")));
         match fs::rename(&next, own).and_then(|()| self.sync_directory()) {
@@ -90,7 +93,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Links that have a key here: those that were made and not removed.
+    /// Lists the links that have a key, which are those that were created and not removed.
     pub fn links(&self) -> Result<Vec<String>> {
         let listing = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -114,7 +117,8 @@ impl Keys {
         key.map(PrivateKey).map_err(failed("read", &path))
     }
 
-    /// Complete and on the disk before it has its name: what others were told of it must still be true after a crash.
+    /// Generates a key and writes it atomically and durably. Its public key may be published at once, and must still be valid
+    /// after a crash.
     fn generate(&self, file: &str) -> Result<PrivateKey> {
         let (key, path) = (PrivateKey::random(), self.directory.join(file));
         let new = self.directory.join(format!("{file}.new"));

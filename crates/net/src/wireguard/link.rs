@@ -1,4 +1,4 @@
-//! What a WireGuard link has as any other: addresses, MTU, and routes to what is behind it.
+//! Reconciles the generic settings of a WireGuard link: its addresses, its MTU and the routes to its peers' subnets.
 
 use crate::{
     error::{Error, Result},
@@ -18,7 +18,7 @@ use ipnet::IpNet;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use std::{collections::BTreeSet, io};
 
-/// Makes a link that is there be as wanted, apart from its peers. Says how many changes that took.
+/// Reconciles an existing link with `wanted`, except for its peers. Returns the number of changes.
 pub fn ensure(netlink: &Netlink, wanted: &WireGuardLink) -> Result<usize> {
     let gone = || Error::kernel(format!("look for link {}", wanted.name), io::Error::from_raw_os_error(libc::ENODEV));
     let link = netlink.link(&wanted.name)?.ok_or_else(gone)?;
@@ -27,14 +27,14 @@ pub fn ensure(netlink: &Netlink, wanted: &WireGuardLink) -> Result<usize> {
     let addresses = difference(&there, &wanted.addresses.iter().copied().collect());
     let address = |change: Change, net: IpNet| address_request(change, link.index, net.addr(), net.prefix_len());
     if wanted.addresses.iter().any(|own| own.addr().is_ipv6()) {
-        // Many servers have it switched off for links that are new.
+        // Many servers disable IPv6 on new links by default.
         sysctl::ensure(&format!("net/ipv6/conf/{}/disable_ipv6", wanted.name), 0)?;
     }
     let mut requests = requests(addresses, address);
     requests.extend(settings(&link, wanted.mtu));
     let count = requests.len();
     netlink.batch(requests)?;
-    // After it was switched on: there are no routes through a link that is off.
+    // Add the routes only now, because a link that is down cannot have any.
     let routes = requests_for_routes(netlink, &link, wanted)?;
     let count = count + routes.len();
     netlink.batch(routes)?;
@@ -63,8 +63,8 @@ fn requests_for_routes(netlink: &Netlink, link: &Link, wanted: &WireGuardLink) -
     Ok(requests(routes, |change, to| subnet_request(change, link.index, to)))
 }
 
-/// What is behind the link and not in a subnet of its own addresses, to which the kernel has a route. "Everything" is no subnet: the link's own
-/// datagrams would go through it too.
+/// Returns the peers' subnets that need a route. The kernel already routes the subnets of the link's own addresses. A default
+/// route is left out, because it would capture WireGuard's own datagrams.
 fn routes(wanted: &WireGuardLink) -> BTreeSet<IpNet> {
     let behind = wanted.peers.iter().flat_map(|peer| &peer.allowed).map(IpNet::trunc);
     behind.filter(|to| to.prefix_len() > 0 && !wanted.addresses.iter().any(|own| own.trunc().contains(to))).collect()

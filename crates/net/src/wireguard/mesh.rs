@@ -1,4 +1,5 @@
-//! The peers of the WireGuard interface when servers are behind NAT or rotate their keys. Pure.
+//! Adjusts the peers of the WireGuard interface for servers that are behind NAT or are rotating their keys. This module does no
+//! I/O.
 
 use crate::wireguard::LinkState;
 use api::network::{
@@ -11,7 +12,7 @@ const KEEP_ALIVE: u16 = 25;
 /// Seconds between handshakes with a key that its server may have switched to: WireGuard's own retry time.
 const PROBE: u16 = 5;
 
-/// The interface as it has to be, given the one of a plain full mesh and the sessions that there are.
+/// Adjusts `link`, which describes a plain full mesh, for NAT and key rotation. `seen` holds the current sessions.
 pub fn adapt(link: WireGuardLink, mesh: &Mesh, seen: &LinkState) -> WireGuardLink {
     let peers = adapt_for_nat(link.peers, mesh).into_iter().flat_map(|peer| match mesh.successors.get(&peer.public_key) {
         Some(new) => adapt_for_rotation(peer, *new, seen),
@@ -20,7 +21,8 @@ pub fn adapt(link: WireGuardLink, mesh: &Mesh, seen: &LinkState) -> WireGuardLin
     WireGuardLink { peers: peers.collect(), ..link }
 }
 
-/// A server behind NAT begins its sessions and keeps them alive. It reaches other servers behind NAT through the relay.
+/// Adjusts the peers for NAT. A server behind NAT initiates its sessions and keeps them alive. It reaches other servers behind
+/// NAT through the relay.
 fn adapt_for_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
     let (hidden, mut peers): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| mesh.behind_nat.contains(&peer.public_key));
     let keep_alive = Some(KEEP_ALIVE);
@@ -39,8 +41,9 @@ fn adapt_for_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
     peers.into_iter().map(|peer| WireGuardPeer { keep_alive, ..peer }).collect()
 }
 
-/// A subnet belongs to one key, so the new key stands by without any. A handshake with it proves that its server has switched: then it gets
-/// the subnets and keeps them, whether or not the manager can be reached.
+/// Returns the peer entries for a server that is rotating its key. A subnet can belong to only one key, so the new key starts
+/// without subnets. A handshake with the new key proves that the server has switched. That key then gets the subnets and keeps
+/// them, even if the manager is unreachable.
 fn adapt_for_rotation(old: WireGuardPeer, new: PublicKey, seen: &LinkState) -> Vec<WireGuardPeer> {
     if seen.peers.get(&new).is_some_and(|peer| peer.session_seconds.is_some() || !peer.allowed.is_empty()) {
         return vec![WireGuardPeer { public_key: new, ..old }];
@@ -59,7 +62,7 @@ mod tests {
         PublicKey([number; 32])
     }
 
-    /// Key, whether there is an endpoint, subnets and keepalive of each peer.
+    /// Returns each adapted peer as its key, whether it has an endpoint, its number of subnets and its keepalive.
     fn peers(servers: &[u8], mesh: &Mesh, seen: &LinkState) -> Vec<(u8, bool, usize, u16)> {
         let peer = |number: &u8| WireGuardPeer {
             public_key: key(*number),

@@ -1,9 +1,9 @@
-//! Encrypted links between servers: [`WireGuard`] makes them equal to an [`api::wireguard::WireGuardLink`].
+//! Encrypted links between servers: [`WireGuard`] reconciles an interface with an [`api::wireguard::WireGuardLink`].
 //!
-//! The kernel's own WireGuard carries them where there is one, else a process of ours for each link ([`tunnel`]). Both are told the
-//! same and tell the same (`state`), so that what to do is decided once.
+//! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`tunnel`]). Both backends accept the
+//! same updates and report the same state (`state`), so the changes are computed in one place.
 //!
-//! Private keys are made here and stay here ([`Keys`]); what others need is [`Keys::public`].
+//! Private keys are generated on the server and never leave it ([`Keys`]). Other servers need only [`Keys::public`].
 
 mod endpoints;
 mod kernel;
@@ -37,19 +37,20 @@ use state::{LinkUpdate, PeerHistory, compute_update, handshakes};
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::Mutex};
 use userspace_client::Processes;
 
-/// The kind of link that the kernel's own WireGuard has.
+/// The link type of the kernel's WireGuard interfaces.
 const KIND: &str = "wireguard";
 
-/// Where a server's WireGuard keeps things, and what carries it.
+/// The directories and the backend of a server's WireGuard.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Private keys, on a disk: `/var/lib/roost/wireguard`.
+    /// The persistent directory for private keys, such as `/var/lib/roost/wireguard`.
     pub keys: PathBuf,
-    /// Sockets of links' processes, gone with the machine's start as they are: `/run/roost/wireguard`.
+    /// The directory for the control sockets of the user-space processes, such as `/run/roost/wireguard`. Like the processes, it
+    /// should not survive a reboot.
     pub sockets: PathBuf,
-    /// Program and first arguments that end in [`tunnel::main`], as `["/usr/bin/roost", "wireguard"]`.
+    /// The program and leading arguments that run [`tunnel::main`], such as `["/usr/bin/roost", "wireguard"]`.
     pub program: Vec<OsString>,
-    /// Take the kernel's own WireGuard if it has one.
+    /// Whether to use the kernel's WireGuard if it is available.
     pub kernel: bool,
 }
 
@@ -65,7 +66,7 @@ pub struct WireGuard {
 }
 
 impl WireGuard {
-    /// Opens its sockets in the calling thread's network namespace. Changes nothing yet.
+    /// Opens netlink sockets in the calling thread's network namespace, without changing any link yet.
     pub fn new(options: Options) -> Result<Self> {
         Ok(Self {
             netlink: Netlink::open()?,
@@ -78,13 +79,13 @@ impl WireGuard {
         })
     }
 
-    /// The keys of this server's links.
+    /// Returns the store of this server's WireGuard keys.
     pub const fn keys(&self) -> &Keys {
         &self.keys
     }
 
-    /// Makes a link equal to the value, and says how many changes that took. To be called again and again, from threads of the network
-    /// namespace in which this was made: what others have changed is put right, and a link's process that has ended is started again.
+    /// Reconciles a link with `wanted`, and returns the number of changes. Call it periodically, from threads in the network
+    /// namespace where this value was created. It reverts external changes, and restarts the link's process if that has exited.
     pub fn ensure(&self, wanted: &WireGuardLink) -> Result<usize> {
         check_interface(&wanted.name)?;
         wanted.validate().map_or(Ok(()), |complaint| Err(Error::BadLink(complaint)))?;
@@ -95,7 +96,7 @@ impl WireGuard {
         let saved = || PeerHistory { observed: self.endpoints.load(&wanted.name), ..PeerHistory::default() };
         let known = all.entry(wanted.name.clone()).or_insert_with(saved);
         let order = compute_update(wanted, &private_key, &seen, known);
-        // Addresses first: to say hello to a peer is to send something.
+        // Configure the addresses first, because adding a peer immediately sends it a handshake.
         let changes = link::ensure(&self.netlink, wanted)? + order.len();
         self.apply_update(&wanted.name, &order, in_kernel)?;
         if in_kernel && order.private_key.is_some() && seen.public_key.is_some() {
@@ -117,7 +118,8 @@ impl WireGuard {
         }
     }
 
-    /// Makes the link if it is not there and the kernel can. Says whether the kernel carries it.
+    /// Creates the link in the kernel if it is missing and the kernel supports WireGuard. Returns whether the kernel's WireGuard
+    /// serves the link.
     fn create(&self, name: &str) -> Result<bool> {
         if let Some(link) = self.netlink.link(name)? {
             return Ok(link.kind == KIND);
@@ -128,13 +130,14 @@ impl WireGuard {
         let message = new_link(name, InfoKind::Wireguard, None);
         let made = self.netlink.batch(vec![link_request(format!("add link {name}"), message, NLM_F_CREATE | NLM_F_EXCL)]);
         match made {
-            // It knows no such kind.
+            // The kernel has no WireGuard support.
             Err(Error::Kernel { source, .. }) if source.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(false),
             made => made.map(|()| true),
         }
     }
 
-    /// How a link is: sessions, traffic, and where peers were last heard from. None if it is not there, or nobody carries it.
+    /// Returns a link's state: its sessions, traffic and the last endpoint of each peer. Returns `None` if the link does not
+    /// exist or its process is not running.
     pub fn observe(&self, name: &str) -> Result<Option<LinkState>> {
         match self.netlink.link(name)? {
             None => Ok(None),
@@ -143,14 +146,14 @@ impl WireGuard {
         }
     }
 
-    /// Removes a link with all that belongs to it, its keys included. None there is fine.
+    /// Removes a link with its process, saved endpoints and keys. Succeeds if the link does not exist.
     pub fn remove(&self, name: &str) -> Result<()> {
         self.close(name)?;
         self.endpoints.save(name, &BTreeMap::new());
         self.keys.remove(name)
     }
 
-    /// Removes a link and what carries it; made again, it is known by the same key. Says whether it was there.
+    /// Removes a link and its process, but keeps its key for when it is recreated. Returns whether the link existed.
     pub fn close(&self, name: &str) -> Result<bool> {
         check_interface(name)?;
         let was_there = self.netlink.link(name)?.is_some();

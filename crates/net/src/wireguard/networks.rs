@@ -1,6 +1,7 @@
-//! The link that carries all encrypted networks of a server to the others: what it is follows from the server's parts of them.
+//! Derives the one WireGuard interface that carries all of a server's encrypted networks from its dataplane.
 //!
-//! One is enough: what may come from another server is a matter of its slices, and which networks reach each other one of our rules.
+//! One interface is enough. Each peer's allowed IPs are its subnets of those networks, and the firewall rules decide which
+//! networks may reach each other.
 
 use crate::{
     KernelNetwork, State,
@@ -23,7 +24,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// The link that a server needs for its parts of encrypted networks, the cluster's own among them.
+/// Returns the WireGuard interface for the server's encrypted networks, including the default network, or `None` if there are
+/// none. `outer` is the underlay's MTU.
 fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
     let (mut addresses, mut peers) = (Vec::new(), BTreeMap::<PublicKey, WireGuardPeer>::new());
     let mut longest = outer;
@@ -31,7 +33,7 @@ fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
     if let Some(overlay) = encrypted_overlay(dataplane) {
         longest = longest.min(encrypted_mtu(outer, overlay.remotes.iter().map(|remote| remote.underlay)));
         addresses.push(overlay.source().into());
-        // Whose key is not known yet is another version, and cannot be spoken with.
+        // A server without a known key runs another version, and cannot be a peer.
         for remote in &overlay.remotes {
             remote
                 .key
@@ -42,7 +44,7 @@ fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
     for segment in &dataplane.segments {
         let Uplink::Encrypted(others) = &segment.beyond else { continue };
         longest = longest.min(encrypted_mtu(outer, others.values().map(|other| other.address)));
-        // What the server itself sends to containers elsewhere has to come from an address of the network.
+        // The server's own packets to remote containers need a source address in this network.
         addresses.push(IpNet::from(IpAddr::from(segment.bridge().address)));
         others.iter().for_each(|(slice, other)| allow(*other, IpNet::from(*slice)));
     }
@@ -51,7 +53,7 @@ fn link(dataplane: &Dataplane, outer: u32) -> Option<WireGuardLink> {
     (!addresses.is_empty()).then_some(WireGuardLink { name, listen_port: PORT, addresses, mtu: longest, peers })
 }
 
-/// The tunnel between servers, if it goes by the encrypted link.
+/// Returns the VXLAN overlay between servers, if it runs over WireGuard.
 fn encrypted_overlay(dataplane: &Dataplane) -> Option<&Overlay> {
     dataplane.overlay.as_ref().filter(|overlay| overlay.kind == NetworkType::Wireguard)
 }
@@ -62,12 +64,12 @@ fn peer(other: &EncryptedPeer) -> WireGuardPeer {
 }
 
 impl KernelNetwork {
-    /// The keys of this server's encrypted links.
+    /// Returns the store of this server's WireGuard keys.
     pub const fn keys(&self) -> &Keys {
         self.wireguard.keys()
     }
 
-    /// Makes the link as it should be, or removes it.
+    /// Reconciles the WireGuard interface, or removes it if no network is encrypted. Returns the number of changes.
     pub(crate) fn apply_encrypted(&self, state: &mut State, dataplane: &Dataplane) -> usize {
         let further = || dataplane.segments.iter().any(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
         let is_wanted = encrypted_overlay(dataplane).is_some() || further();
@@ -84,7 +86,7 @@ impl KernelNetwork {
         Ok(changes + usize::from(sysctl::ensure(&format!("net/ipv4/conf/{WIREGUARD_INTERFACE}/forwarding"), 1)?))
     }
 
-    /// Removes the link and its process. The key stays: the others know it.
+    /// Removes the WireGuard interface and its process. The key is kept, because the other servers have its public half.
     pub(crate) fn close_encrypted(&self) -> Result<usize> {
         self.wireguard.close(WIREGUARD_INTERFACE).map(usize::from)
     }

@@ -1,4 +1,4 @@
-//! How a link is, and what makes it as it must be: values that both ways of carrying it understand.
+//! The state of a WireGuard link, and the updates that reconcile it. The kernel and user-space backends share these types.
 
 use super::keys::PrivateKey;
 use api::network::wireguard::{PublicKey, WireGuardLink, WireGuardPeer};
@@ -9,38 +9,39 @@ use std::{
     net::SocketAddr,
 };
 
-/// After so long a session is good for nothing (WireGuard's `REJECT_AFTER_TIME`): who has had none since then is not where it was.
+/// The age at which a session expires (WireGuard's `REJECT_AFTER_TIME`). A peer without a newer session is assumed to have left
+/// its last endpoint.
 const SESSION_SECONDS: u64 = 180;
 
-/// A link as it is.
+/// The current state of a WireGuard link.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkState {
-    /// Its own public key; None before it has one.
+    /// The link's own public key, or `None` if it has no key yet.
     pub public_key: Option<PublicKey>,
-    /// UDP port it listens on.
+    /// The UDP port that the link listens on.
     pub listen_port: u16,
-    /// Who is at the other end.
+    /// The link's peers, by public key.
     pub peers: BTreeMap<PublicKey, PeerState>,
 }
 
-/// A peer as it is.
+/// The current state of a WireGuard peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerState {
-    /// Where it was last heard from, or is expected.
+    /// The address from which the peer's last packet came, or else its configured address.
     pub endpoint: Option<SocketAddr>,
-    /// What is sent to it and may come from it.
+    /// The peer's allowed IPs: the subnets that are routed to it and accepted from it.
     pub allowed: BTreeSet<IpNet>,
-    /// Seconds between packets that keep a way open; 0 for none.
+    /// The keepalive interval in seconds, or 0 for none.
     pub keep_alive: u16,
-    /// Age of the last session in seconds. None if there was none, or not lately.
+    /// The age of the last session in seconds, or `None` if there is no recent one.
     pub session_seconds: Option<u64>,
-    /// Bytes that came from it.
+    /// The bytes received from the peer.
     pub received: u64,
-    /// Bytes that were sent to it.
+    /// The bytes sent to the peer.
     pub sent: u64,
 }
 
-/// What is to change about a link.
+/// The changes to apply to a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkUpdate {
     pub private_key: Option<PrivateKey>,
@@ -48,11 +49,11 @@ pub struct LinkUpdate {
     pub peers: Vec<PeerUpdate>,
 }
 
-/// What is to change about a peer.
+/// A change to one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerUpdate {
     Remove(PublicKey),
-    /// It is there from now on, and has these subnets and no others. Without an endpoint it stays where it is.
+    /// Adds or updates the peer, and replaces its allowed subnets. Without an endpoint, the peer keeps its current one.
     Put {
         key: PublicKey,
         endpoint: Option<SocketAddr>,
@@ -62,18 +63,18 @@ pub enum PeerUpdate {
 }
 
 impl LinkUpdate {
-    /// Whether there is nothing to do.
+    /// Whether the update changes nothing.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// How many things are to change.
+    /// Returns the number of changes.
     pub fn len(&self) -> usize {
         usize::from(self.private_key.is_some()) + usize::from(self.listen_port.is_some()) + self.peers.len()
     }
 }
 
-/// What a link's process is asked.
+/// A request to a link's user-space process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     Order(LinkUpdate),
@@ -81,11 +82,11 @@ pub enum Request {
     End,
 }
 
-/// What it answers: a state if that was asked, or why not.
+/// The response of a link's process: the state if it was requested, or an error message.
 pub type Response = Result<Option<LinkState>, String>;
 
-/// What makes `seen` be as `wanted`. `before` is what was wanted last: a peer that has moved is left where it is, unless it is wanted
-/// elsewhere than before, or has had no session for so long that it cannot be there.
+/// Computes the update that turns `seen` into `wanted`. `before` holds the endpoints of the previous call. A peer that has roamed
+/// keeps its new endpoint, unless its configured endpoint has changed or its session has expired.
 pub fn compute_update(wanted: &WireGuardLink, private_key: &PrivateKey, seen: &LinkState, before: &PeerHistory) -> LinkUpdate {
     let gone = seen.peers.keys().filter(|key| wanted.peers.iter().all(|peer| peer.public_key != **key));
     let changed = wanted.peers.iter().filter_map(|peer| peer_update(peer, seen.peers.get(&peer.public_key), before));
@@ -101,7 +102,7 @@ fn peer_update(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &PeerHi
     let allowed: BTreeSet<_> = wanted.allowed.iter().map(IpNet::trunc).collect();
     let is_elsewhere = before.wanted.get(&key).is_some_and(|before| *before != wanted.endpoint);
     let endpoint = match seen {
-        // One that was there before is where it was last: the link's process was started again.
+        // If the peer was seen before, the link's process has restarted, so use the peer's last endpoint.
         None => before.observed.get(&key).copied().filter(|_| !is_elsewhere).or(wanted.endpoint),
         Some(seen) => {
             let is_lost = seen.session_seconds.is_none_or(|seconds| seconds >= SESSION_SECONDS);
@@ -112,8 +113,8 @@ fn peer_update(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &PeerHi
     (!is_so).then(|| PeerUpdate::Put { key, endpoint, allowed: allowed.into_iter().collect(), keep_alive })
 }
 
-/// Makes the kernel begin a session with every peer, which tells them of a new private key. It has no command for that, but sends a packet
-/// when a keepalive is switched on.
+/// Returns an update that makes the kernel start a session with every peer, so that they notice a new private key. The kernel has
+/// no command for that, but it sends a packet when a keepalive is enabled.
 pub fn handshakes(link: &WireGuardLink) -> LinkUpdate {
     let toggle = |peer: &WireGuardPeer| {
         let put =
@@ -123,22 +124,22 @@ pub fn handshakes(link: &WireGuardLink) -> LinkUpdate {
     LinkUpdate { peers: link.peers.iter().flat_map(toggle).collect(), ..LinkUpdate::default() }
 }
 
-/// What is remembered of a link's peers from one look to the next.
+/// The endpoints of a link's peers, remembered from one reconciliation to the next.
 #[derive(Clone, Debug, Default)]
 pub struct PeerHistory {
-    /// Where each was wanted.
+    /// The configured endpoint of each peer.
     pub wanted: BTreeMap<PublicKey, Option<SocketAddr>>,
-    /// Where each was seen.
+    /// The last observed endpoint of each peer.
     pub observed: BTreeMap<PublicKey, SocketAddr>,
 }
 
 impl PeerHistory {
-    /// Where the peers were seen that have no configured endpoint.
+    /// Returns the observed endpoints of the peers that have no configured endpoint.
     pub fn learnt_endpoints(&self) -> BTreeMap<PublicKey, SocketAddr> {
         self.observed.iter().filter(|(key, _)| self.wanted.get(key) == Some(&None)).map(|(key, place)| (*key, *place)).collect()
     }
 
-    /// Remembers a look. Peers that were not seen are where they were.
+    /// Records the configured and observed endpoints. A peer that is missing from `seen` keeps its last observed endpoint.
     pub fn record(&mut self, wanted: &WireGuardLink, seen: &LinkState) {
         self.wanted = wanted.peers.iter().map(|peer| (peer.public_key, peer.endpoint)).collect();
         self.observed.extend(seen.peers.iter().filter_map(|(key, peer)| Some((*key, peer.endpoint?))));
@@ -165,7 +166,7 @@ mod tests {
         LinkState { public_key: Some(key.public()), listen_port: 51820, peers: [(PublicKey([2; 32]), peer)].into() }
     }
 
-    /// Where an order puts the peer; None if there is no order.
+    /// Returns the endpoint that an update sets for the only peer, or `None` if it does not change the peer.
     fn updated_endpoint(order: &LinkUpdate) -> Option<Option<SocketAddr>> {
         match &order.peers[..] {
             [] => None,
@@ -199,7 +200,7 @@ mod tests {
             updated_endpoint(&compute_update(&link("10.0.0.3:1"), &key, &state(&key, CONFIGURED, Some(5)), &known)),
             Some("10.0.0.3:1".parse().ok())
         );
-        // After its process was started again it is where it was seen last.
+        // After the link's process restarts, the peer gets its last observed endpoint.
         known.record(&link(CONFIGURED), &state(&key, ROAMED, Some(5)));
         known.record(&link(CONFIGURED), &LinkState::default());
         assert_eq!(

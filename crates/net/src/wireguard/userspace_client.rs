@@ -1,4 +1,4 @@
-//! A link's own process, as the driver sees it: started when it is missing, and spoken with through its socket.
+//! The driver's client for user-space WireGuard processes: starts a missing process and sends requests to its socket.
 
 use super::state::{LinkState, LinkUpdate, Request};
 use crate::error::{Error, Result};
@@ -12,15 +12,15 @@ use std::{
     time::Duration,
 };
 
-/// It answers within a millisecond. One that does not is none.
+/// The timeout for a request. A healthy process responds within a millisecond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where links' processes are found, and how they are started.
+/// Finds and starts the user-space WireGuard process of each link.
 #[derive(Clone, Debug)]
 pub struct Processes {
-    /// One socket for each.
+    /// The directory with one control socket for each link.
     pub directory: PathBuf,
-    /// Program and first arguments that end in [`super::tunnel::main`].
+    /// The program and leading arguments that run [`super::tunnel::main`].
     pub program: Vec<OsString>,
 }
 
@@ -29,7 +29,7 @@ impl Processes {
         self.directory.join(format!("{link}.sock"))
     }
 
-    /// How a link is. Its process is started if it is not there, in the calling thread's network namespace.
+    /// Returns a link's state. If its process is not running, starts it in the calling thread's network namespace.
     pub fn state(&self, link: &str) -> Result<LinkState> {
         if let Ok(state) = self.send_request(link, &Request::State) {
             return Ok(state.unwrap_or_default());
@@ -38,17 +38,17 @@ impl Processes {
         Ok(self.send_request(link, &Request::State)?.unwrap_or_default())
     }
 
-    /// How a link is; None if it has no process.
+    /// Returns a link's state, or `None` if its process is not running.
     pub fn state_if_running(&self, link: &str) -> Option<LinkState> {
         self.send_request(link, &Request::State).ok().flatten()
     }
 
-    /// Changes a link.
+    /// Applies an update to a link.
     pub fn update(&self, link: &str, order: &LinkUpdate) -> Result<()> {
         self.send_request(link, &Request::Order(order.clone())).map(drop)
     }
 
-    /// Ends a link's process. None there is fine.
+    /// Stops a link's process and removes its socket. Succeeds if there is no process.
     pub fn stop(&self, link: &str) -> Result<()> {
         let _ = self.send_request(link, &Request::End);
         let socket = self.socket(link);
@@ -57,7 +57,7 @@ impl Processes {
                 Err(Error::kernel(format!("remove {}", socket.display()), error))
             }
             _ => {
-                // With the last one.
+                // Removing the directory succeeds only after the last socket is gone.
                 let _ = fs::remove_dir(&self.directory);
                 Ok(())
             }
@@ -78,7 +78,7 @@ impl Processes {
         asked().and_then(|answer| answer.map_err(io::Error::other)).map_err(failed)
     }
 
-    /// The process that is started leaves another behind, and ends when that is ready.
+    /// Starts a link's process. The command forks a detached daemon, and exits once the link and the socket are open.
     fn start(&self, link: &str) -> Result<()> {
         let failed = |error: io::Error| Error::kernel(format!("start the process of link {link}"), error);
         let (program, arguments) = self.program.split_first().ok_or_else(|| failed(io::Error::other("there is no program")))?;

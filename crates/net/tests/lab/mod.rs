@@ -1,5 +1,5 @@
-//! A switch, some servers and a client, each a thread in a network and mount namespace of its own: when the threads end, which they do
-//! with the test however that ends, nothing is left.
+//! A test network with a switch, some servers and a client. Each host is a thread with its own network and mount namespaces. The
+//! threads end with the test, even if it fails, and leave nothing behind.
 
 use api::{
     InstanceId,
@@ -28,13 +28,13 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Work = Box<dyn FnOnce(&mut HostState) + Send>;
 
-/// What a host's thread has.
+/// The state that a host's thread owns.
 pub struct HostState {
     network: Option<KernelNetwork>,
     directory: tempfile::TempDir,
 }
 
-/// A thread in namespaces of its own.
+/// A simulated host: a thread with its own namespaces.
 pub struct Host {
     work: Option<mpsc::Sender<Work>>,
     handle: Option<thread::JoinHandle<()>>,
@@ -56,7 +56,7 @@ impl Host {
         let handle = thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
             mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>).unwrap();
-            // Link-local addresses would come and go by themselves while lists are compared.
+            // Disable IPv6, because link-local addresses would appear and disappear while the tests compare states.
             std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
             run(&["ip", "link", "set", "lo", "up"]).unwrap();
             ready.send(gettid().as_raw()).unwrap();
@@ -75,7 +75,7 @@ impl Host {
         Self { work: Some(work), handle: Some(handle), thread: started.recv().unwrap(), number }
     }
 
-    /// Runs something on the host's thread.
+    /// Runs `work` on the host's thread, and propagates its panic.
     fn run_on_thread<T: Send>(&self, work: impl FnOnce(&mut HostState) -> T + Send) -> T {
         thread::scope(|_| {
             let (answer, answered) = mpsc::channel();
@@ -88,12 +88,12 @@ impl Host {
         })
     }
 
-    /// Runs something in the host's namespace.
+    /// Runs `work` in the host's namespaces.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         self.run_on_thread(|_| work())
     }
 
-    /// Runs something with the host's network driver.
+    /// Runs `work` with the host's network driver, which is created on first use.
     pub fn network<T: Send>(&self, work: impl FnOnce(&KernelNetwork) -> T + Send) -> T {
         self.run_on_thread(|place| {
             let network = place.network.get_or_insert_with(|| {
@@ -113,7 +113,7 @@ impl Host {
         self.inside(|| run(argv))
     }
 
-    /// Runs something in the namespace of the host's pod with this address.
+    /// Runs `work` in the namespace of the pod whose address ends in `host`.
     pub fn pod<T: Send>(&self, host: u16, work: impl FnOnce() -> T + Send) -> T {
         self.run_on_thread(|place| {
             let path = place.directory.path().join("netns").join(pod(self.number, host).id.to_string());
@@ -121,13 +121,13 @@ impl Host {
         })
     }
 
-    /// Runs a command there.
+    /// Runs a command in the namespace of the pod whose address ends in `host`.
     pub fn pod_command(&self, host: u16, argv: &[&str]) -> Result<String, String> {
         self.pod(host, || run(argv))
     }
 }
 
-/// Runs something in a namespace.
+/// Runs `work` on a new thread in the given network namespace.
 pub fn in_namespace<T: Send>(namespace: &File, work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| {
         let ended = scope.spawn(|| {
@@ -175,14 +175,15 @@ impl Lab {
     }
 }
 
-/// Runs a command in the calling thread's namespaces: what it printed, or its complaint.
+/// Runs a command in the calling thread's namespaces. Returns its output, or on failure its output and standard error as the
+/// error.
 pub fn run(argv: &[&str]) -> Result<String, String> {
     let output = Command::new(argv[0]).args(&argv[1..]).output().map_err(|e| e.to_string())?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() { Ok(text) } else { Err(text + &String::from_utf8_lossy(&output.stderr)) }
 }
 
-/// The network of server `number` among `servers`.
+/// Returns the dataplane of the server `number` in a cluster of `servers` servers.
 pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     let subnet = |n: u16| format!("10.88.{n}.0/24").parse().unwrap();
     let remote = |n: u16| Remote {
@@ -217,7 +218,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
     }
 }
 
-/// The pod of a server that has this address in its subnet.
+/// Returns the link of a pod on `server` whose address ends in `host`.
 pub fn pod(server: u16, host: u16) -> PodLink {
     PodLink {
         ipv6: None,
@@ -245,7 +246,8 @@ pub fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
     }
 }
 
-/// Serves TCP and UDP in the calling thread's namespace: answers with `name` and the address it sees. Ends with the test.
+/// Serves TCP and UDP in the calling thread's namespace until the test process exits. Each reply contains `name` and the client's
+/// address.
 pub fn reply_with_peer(port: u16, name: u16) {
     let listener = TcpListener::bind(("0.0.0.0", port)).unwrap();
     let socket = UdpSocket::bind(("0.0.0.0", port)).unwrap();
@@ -261,7 +263,7 @@ pub fn reply_with_peer(port: u16, name: u16) {
     });
 }
 
-/// Asks such a server.
+/// Connects to a server that [`reply_with_peer`] started, and returns its reply.
 pub fn query(protocol: Protocol, to: &str) -> String {
     if protocol == Protocol::Tcp {
         let mut stream =
@@ -280,7 +282,7 @@ pub fn query(protocol: Protocol, to: &str) -> String {
     String::from_utf8_lossy(&buffer[..length]).into_owned()
 }
 
-/// Everything in the calling thread's namespaces that the driver could leave.
+/// Lists everything in the calling thread's namespaces that the driver could leave behind.
 pub fn network_state() -> Vec<String> {
     let lists = [
         "ip -br link",
@@ -291,13 +293,13 @@ pub fn network_state() -> Vec<String> {
         "nft list ruleset",
     ];
     let mut all: Vec<_> = lists.iter().map(|list| run(&list.split(' ').collect::<Vec<_>>()).unwrap()).collect();
-    // Other programs on this machine hold their namespaces in /run/netns.
+    // Ignore `/run/netns`, where other programs on this machine mount their namespaces.
     let ours = |line: &&str| line.contains("nsfs") && !line.contains("/run/netns/");
     all.push(std::fs::read_to_string("/proc/thread-self/mounts").unwrap().lines().filter(ours).collect());
     all
 }
 
-/// One object of nft's JSON listing without handles, elements in order.
+/// Normalises one object of nft's JSON listing for comparison: removes handles and sorts elements.
 pub fn canonical(object: &mut serde_json::Value) -> String {
     for kind in ["table", "chain", "rule", "set", "map"] {
         if let Some(inner) = object.get_mut(kind).and_then(|inner| inner.as_object_mut()) {

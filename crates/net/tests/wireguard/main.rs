@@ -1,7 +1,7 @@
-//! Encrypted links between servers that are network namespaces, with this kernel's packets. Needs root.
+//! Tests WireGuard links with real packets, between servers that are network namespaces. Needs root.
 //!
-//! In a virtual machine with Debian's kernel, which has a WireGuard of its own, the first server uses that, so that both are tried with
-//! each other.
+//! In a virtual machine with Debian's kernel, the first server uses the kernel's WireGuard. That tests the two implementations
+//! against each other.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
@@ -23,7 +23,7 @@ use std::{
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Long enough for every answer that there will ever be.
+/// How long a test keeps checking that a peer stays unreachable.
 const UNREACHABLE_PERIOD: Duration = Duration::from_secs(2);
 
 #[test]
@@ -31,10 +31,10 @@ fn three_servers_reach_one_another_and_the_traffic_is_encrypted() {
     let servers = Servers::connected(3);
     for (from, to) in [(1, 2), (2, 3), (3, 1), (2, 1)] {
         servers.reaches(from, to).unwrap();
-        // What is behind the link, by a route: the other server's address on its loopback.
+        // Ping an address on the other server's loopback, which is reachable only by a route through the link.
         servers.ping(from, &format!("10.77.{to}.1"), "56").unwrap();
     }
-    // The longest packet, as a whole: 1420 less 20 for IP and 8 for ICMP.
+    // The largest unfragmented payload is the MTU of 1420, minus 20 bytes for IP and 8 for ICMP.
     servers.ping(1, "10.66.0.2", "1392").unwrap();
     assert!(servers.ping(1, "10.66.0.2", "1393").is_err());
     servers.ping(1, "fd66::2", "56").unwrap();
@@ -76,10 +76,10 @@ fn a_server_whose_address_changes_is_found_again() {
     let two = servers.host(2);
     two.command(&["ip", "address", "delete", "10.200.0.2/24", "dev", "eth0"]).unwrap();
     two.command(&["ip", "address", "add", "10.200.0.77/24", "dev", "eth0"]).unwrap();
-    // It speaks first: nobody else knows where it is.
+    // The moved server must send first, because the other one does not have its new address.
     eventually(WAIT_TIMEOUT, || servers.reaches(2, 1));
     assert_eq!(servers.state(1).unwrap().peers[&servers.key(2)].endpoint, "10.200.0.77:51820".parse().ok());
-    // The next look does not send it back to where it was.
+    // The next reconciliation must not restore the old endpoint.
     assert_eq!(servers.ensure(1), 0);
     servers.reaches(1, 2).unwrap();
 }
@@ -94,7 +94,7 @@ fn a_peer_with_an_unknown_key_is_rejected() {
     while instant() < end {
         assert!(servers.reaches(1, 2).is_err());
     }
-    // As soon as it is known, it is.
+    // The peer becomes reachable as soon as its new key is configured.
     servers.ensure_with(1, |link| link.peers[0].public_key = next);
     eventually(WAIT_TIMEOUT, || servers.reaches(1, 2));
 }
@@ -158,7 +158,7 @@ fn malformed_packets_by_the_hundred_thousand_do_no_harm() {
     let carriers = servers.processes(1);
     servers.host(2).inside(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        // No secret is needed to be a nuisance; the same numbers each time.
+        // A xorshift generator with a fixed seed, so that every run sends the same packets.
         let mut number = 0x9e37_79b9_7f4a_7c15_u64;
         let mut next = || {
             number ^= number << 13;
@@ -166,15 +166,15 @@ fn malformed_packets_by_the_hundred_thousand_do_no_harm() {
             number ^= number << 17;
             number
         };
-        // An emulated processor has better things to do.
+        // Send fewer packets in the virtual machine, whose emulated CPU is slow.
         let count = if is_in_vm() { 3_000 } else { 300_000 };
         for _ in 0..count {
-            // Lengths and first bytes of all kinds of messages, and anything else.
+            // Use the lengths and type bytes of all WireGuard messages, as well as random ones.
             let length = [148, 92, 64, 32, 33, 100, 0, next() as usize % 1400][next() as usize % 8];
             let mut packet: Vec<u8> = (0..length.div_ceil(8)).flat_map(|_| next().to_le_bytes()).take(length).collect();
             if length >= 16 {
                 packet[..4].copy_from_slice(&[next() as u8 % 6, 0, 0, 0]);
-                // Numbers of sessions that there are.
+                // Use small session indexes, so that some match existing sessions.
                 packet[4..8].copy_from_slice(&(next() as u32 % 8).to_le_bytes());
             }
             let _ = socket.send_to(&packet, "10.200.0.1:51820");
@@ -194,7 +194,8 @@ fn an_invalid_link_is_rejected() {
     assert_eq!(link(1, &[]).validate(), None);
 }
 
-/// The same with the kernel's own WireGuard at one end: three of them, or with `ROOST_LONG` all of it.
+/// Reruns three of these tests in a virtual machine, with the kernel's WireGuard at one end. With `ROOST_LONG`, reruns all of
+/// them.
 #[test]
 fn all_of_it_holds_with_the_kernels_own_wireguard() {
     if is_in_vm() {

@@ -1,4 +1,4 @@
-//! Servers with a WireGuard link each, to all the others.
+//! A test fixture: servers that each have a WireGuard link to all the others.
 
 use crate::lab::{Host, Lab, run};
 use api::network::wireguard::{PORT, PublicKey, WireGuardLink, WireGuardPeer};
@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 const NAME: &str = "wg0";
 
-/// Runs before `main`, while there is one thread: `<this binary> wireguard …` carries a link, as `roost wireguard …` does.
+/// Runs before `main`, while the process has only one thread. Makes `<this binary> wireguard …` behave like `roost wireguard …`.
 #[used]
 #[unsafe(link_section = ".init_array")]
 static WIREGUARD_ENTRY: extern "C" fn() = wireguard_entry;
@@ -37,7 +37,7 @@ extern "C" fn wireguard_entry() {
     }
 }
 
-/// The link of server `number` to these others. Behind each is a subnet of its own.
+/// Returns the link of the server `number`, with `others` as its peers. Each peer also has its own routed subnet.
 pub fn link(number: u16, others: &[(u16, PublicKey)]) -> WireGuardLink {
     let subnets = |n: u16| [format!("10.66.0.{n}/32"), format!("10.77.{n}.0/24"), format!("fd66::{n}/128")];
     let peer = |(n, public_key): &(u16, PublicKey)| WireGuardPeer {
@@ -72,12 +72,12 @@ impl Drop for Servers {
 impl Servers {
     pub fn new(count: u16) -> Self {
         if is_in_vm() {
-            // Nobody there makes the device beforehand, as udev does elsewhere.
+            // The virtual machine has no udev to create `/dev/net/tun`, so load the module.
             run(&["busybox", "modprobe", "tun"]).unwrap();
         }
         let lab = Lab::new(count);
         let make = |number: u16| {
-            // Something behind the link, to which a route leads.
+            // Add an address that peers can reach only by a route through the link.
             let own = format!("10.77.{number}.1/32");
             lab.server(number).command(&["ip", "address", "add", &own, "dev", "lo"]).unwrap();
             let directory = tempfile::tempdir().unwrap();
@@ -87,7 +87,7 @@ impl Servers {
         Self { lab, drivers }
     }
 
-    /// All of them with links to each other.
+    /// Creates `count` servers and connects them in a full mesh.
     pub fn connected(count: u16) -> Self {
         let servers = Self::new(count);
         servers.connect();
@@ -113,7 +113,7 @@ impl Servers {
         self.driver(number).keys().public(NAME).unwrap()
     }
 
-    /// Gives a server's link another key pair.
+    /// Replaces a server's key pair, and returns the new public key.
     pub fn next_key(&self, number: u16) -> PublicKey {
         let keys = self.driver(number).keys();
         let next = keys.next(NAME).unwrap();
@@ -141,7 +141,7 @@ impl Servers {
         self.host(number).inside(|| self.driver(number).ensure(&link)).map_err(|error| error.to_string())
     }
 
-    /// Why a link is refused.
+    /// Applies a modified link that must be rejected, and returns the error message.
     pub fn ensure_error(&self, number: u16, change: impl FnOnce(&mut WireGuardLink)) -> String {
         let mut link = self.link(number);
         change(&mut link);
@@ -156,20 +156,20 @@ impl Servers {
         self.host(number).inside(|| self.driver(number).remove(NAME)).unwrap();
     }
 
-    /// Another driver in the place of a server's, as after a restart of its agent.
+    /// Replaces a server's driver, as a restart of its agent would.
     pub fn restart_driver(&mut self, number: u16) {
         let new = driver(self.lab.server(number), number, &self.drivers[usize::from(number) - 1].1);
         self.drivers[usize::from(number) - 1].0 = new;
     }
 
-    /// Keys and sockets of a server.
+    /// Lists the key files and sockets of a server.
     pub fn files(&self, number: u16) -> Vec<String> {
         let root = self.drivers[usize::from(number) - 1].1.path();
         let list = |folder: &str| std::fs::read_dir(root.join(folder)).into_iter().flatten().flatten();
         list("keys").chain(list("sockets")).map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 
-    /// Processes that carry a server's link. None where the kernel does.
+    /// Returns the pids of the user-space processes for a server's link. There are none if the kernel's WireGuard is used.
     pub fn processes(&self, number: u16) -> Vec<i32> {
         let ours = self.drivers[usize::from(number) - 1].1.path().to_string_lossy().into_owned();
         let pids = std::fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -185,7 +185,7 @@ impl Servers {
         self.ping(from, &format!("10.66.0.{to}"), "56")
     }
 
-    /// Sends bytes to an address of server 2, and gives back what arrived.
+    /// Sends `bytes` over TCP to an address of server 2, and returns the bytes that arrived.
     pub fn send(&self, from: u16, to: &str, bytes: &[u8]) -> Vec<u8> {
         let listener = self.host(2).inside(|| TcpListener::bind(to).unwrap());
         let received = thread::spawn(move || {
@@ -217,7 +217,7 @@ fn driver(host: &Host, number: u16, directory: &TempDir) -> WireGuard {
     host.inside(|| WireGuard::new(options).unwrap())
 }
 
-/// Tries until it works. Panics with the last complaint when it takes longer than that.
+/// Retries `work` until it succeeds. Panics with the last error after `timeout`.
 #[track_caller]
 pub fn eventually<T, E: Debug>(timeout: Duration, mut work: impl FnMut() -> Result<T, E>) -> T {
     let end = instant() + timeout;
@@ -230,7 +230,7 @@ pub fn eventually<T, E: Debug>(timeout: Duration, mut work: impl FnMut() -> Resu
     }
 }
 
-/// Everything that passes a server's interface to the others.
+/// A packet capture on a server's underlay interface.
 pub struct Capture {
     stop_flag: Arc<AtomicBool>,
     seen: JoinHandle<(usize, Vec<u8>)>,
@@ -249,7 +249,7 @@ impl Capture {
             let (mut packets, mut all, mut buffer) = (0, Vec::new(), vec![0; 1 << 17]);
             loop {
                 match recvfrom::<LinkAddr>(socket.as_raw_fd(), &mut buffer) {
-                    // On the link itself it is plain, and has to be.
+                    // Ignore other interfaces, because packets on the WireGuard link itself are unencrypted.
                     Ok((_, Some(from))) if from.ifindex() != interface => {}
                     Ok((length, _)) => {
                         packets += 1;
@@ -263,7 +263,7 @@ impl Capture {
         Self { stop_flag, seen }
     }
 
-    /// How many packets there were, and all their bytes.
+    /// Stops the capture, and returns the number of packets and all their bytes.
     pub fn finish(self) -> (usize, Vec<u8>) {
         self.stop_flag.store(true, Ordering::Relaxed);
         self.seen.join().unwrap()

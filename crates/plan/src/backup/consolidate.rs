@@ -1,4 +1,4 @@
-//! Turns a restored cluster into one whose only server is the manager, which gets the data of all others.
+//! Rewrites a restored cluster state so that the manager is the only server and receives the data of all other servers.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -17,20 +17,22 @@ use std::{
 /// The saved contents of each server.
 pub type ServerContents = BTreeMap<Name, Contents>;
 
-/// The name of a server's volume afterwards. Of several volumes with one name, the first keeps it.
+/// Returns the name of a server's volume after consolidation. If several servers have a volume of the same name, the first server
+/// by name keeps it and the others get a suffix.
 pub fn volume_name(parts: &ServerContents, server: &Name, volume: &str) -> String {
     let is_taken = parts.iter().any(|(other, contents)| other < server && contents.volumes.contains(volume));
     if is_taken { format!("{volume}.{server}") } else { volume.to_owned() }
 }
 
-/// Rewrites a snapshot whose records are not expanded. Returns what the administrator has to look at.
+/// Moves everything in the cluster state onto `manager`. The resource records in the state must not have been expanded. Returns
+/// notes about changes that the administrator should review.
 pub fn consolidate(state: &mut ClusterState, manager: &ServerSpec, parts: &ServerContents) -> Result<Vec<String>> {
     let before = state.clone();
     let asked = before.containers.values().filter_map(|spec| spec.address);
     let taken = before.placements().map(|(_, at)| at.address).chain(asked).chain([manager.gateway()]).collect();
     let mut gathering = Consolidation { manager, parts, taken, ports: BTreeSet::new(), notes: rename_notes(parts) };
     state.servers = [(manager.name.clone(), Arc::new(ServerSpec { draining: false, ..manager.clone() }))].into_iter().collect();
-    // Managed services keep nothing in their containers, and are placed anew.
+    // Managed services store no data in their containers, so their placements are dropped and planned again.
     state.container_plans =
         before.container_plans.clone().into_iter().filter(|(name, _)| before.containers.contains_key(name)).collect();
     before.containers.values().try_for_each(|spec| gathering.move_container(state, ContainerSpec::clone(spec)))?;
@@ -71,7 +73,7 @@ impl Consolidation<'_> {
         free.ok_or_else(|| Error::conflict(format!("the containers do not fit into the subnet {subnet}")).hint(hint))
     }
 
-    /// The instance keeps its id, because its files are restored under that.
+    /// Moves a standalone container to the manager. The instance keeps its id, because its files are restored under that id.
     fn move_container(&mut self, state: &mut ClusterState, mut spec: ContainerSpec) -> Result<()> {
         let home = &self.manager.name;
         if let Some(at) = state.container_plans.get_mut(&spec.name).and_then(|plan| Arc::make_mut(plan).placement.as_mut()) {
@@ -107,7 +109,8 @@ impl Consolidation<'_> {
         }
     }
 
-    /// All instances of a job mount the same name. So a job whose data is missing, or has another name now, must not run.
+    /// Moves a job to the manager. All instances of a job mount the same volume names, so the job is scaled to 0 if any of its
+    /// volumes is missing or was renamed.
     fn move_job(&mut self, state: &mut ClusterState, mut spec: JobSpec) {
         let is_intact = |server: &Name| {
             self.parts.contains_key(server) && spec.template.volumes().all(|name| volume_name(self.parts, server, name) == name)
@@ -125,7 +128,8 @@ impl Consolidation<'_> {
         state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
 
-    /// One whose data is missing gets the manager as its holder too. Its containers then wait for the data.
+    /// Makes the manager the volume's holder, even if the volume's data is missing. In that case its containers wait for the
+    /// data.
     fn move_volume(&mut self, mut volume: Volume) -> Volume {
         let is_shared = volume.capabilities().shared;
         volume.holder = (is_shared || volume.holder.is_some()).then(|| self.manager.name.clone());

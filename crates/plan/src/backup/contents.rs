@@ -1,4 +1,4 @@
-//! What a backup saves on each server, with which hooks, and how it is checked.
+//! Works out what a backup saves on each server, which hooks it runs, and how a proof (a test restore) checks the result.
 
 use super::job;
 use crate::{
@@ -25,15 +25,16 @@ use std::{
     sync::Arc,
 };
 
-/// The share of one server.
+/// The part of a backup run that one server performs.
 pub struct Part {
-    /// What its snapshot will hold, without images.
+    /// The contents of the server's snapshot, excluding images.
     pub contents: Contents,
-    /// Its data in groups that have no writer in common, so that each container is frozen only for its own.
+    /// The server's data, split into groups that share no writer, so that each container is frozen only while its own data is
+    /// captured.
     pub captures: Vec<Capture>,
 }
 
-/// The servers that have data of a subject.
+/// Returns the servers that have data of the backup's subject.
 pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
     let all = state.servers.keys().cloned();
     let found: Vec<_> = match subject {
@@ -55,7 +56,8 @@ pub fn servers(state: &ClusterState, subject: &Subject) -> Result<Vec<Name>> {
     if found.is_empty() { Err(Error::not_found(format!("there is no {subject} on any server"))) } else { Ok(found) }
 }
 
-/// The servers with volumes of a job. A job without any still needs one server, which saves its settings and image.
+/// Returns the servers that have volumes of a job. A job without volumes still gets one server, which saves its settings and
+/// image.
 fn job_servers(state: &ClusterState, name: &Name) -> Vec<Name> {
     let homes = job::homes(state, name);
     let has_data = |server: &&Name| {
@@ -74,7 +76,7 @@ pub fn database<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
     }
 }
 
-/// The volumes that a server saves. A database's replica is left out, because it is rebuilt from the primary.
+/// Returns the volumes that a server saves. A database replica's volume is omitted, because it is rebuilt from the primary.
 fn volumes(state: &ClusterState, server: &Name) -> BTreeSet<String> {
     let mut all = state.reports.get(server).map(|report| report.usage.volumes.clone()).unwrap_or_default();
     all.retain(|name| !state.volumes.contains_key(name));
@@ -87,15 +89,16 @@ fn volumes(state: &ClusterState, server: &Name) -> BTreeSet<String> {
     all
 }
 
-/// The server that saves a volume with a record. For a shared one it is that of a user, who can be frozen there.
+/// Returns the server that saves a volume with a record. For a shared volume it prefers a server that runs a container using the
+/// volume, because the container can be frozen there.
 fn saving_server(state: &ClusterState, volume: &Volume) -> Option<Name> {
     let (servers, user) = (accessible_from(state, volume)?, first_server(state, &volume.name));
     let best = servers.iter().min_by_key(|server| (state.liveness(server) != Liveness::Alive, Some(*server) != user));
-    // A volume that no server reaches has to fail the run, and not be left out.
+    // If no server can access the volume, pick any. The run must fail rather than silently omit the volume.
     best.or(state.servers.keys().next_back()).cloned()
 }
 
-/// The template of an instance.
+/// Returns the pod template that an instance runs.
 pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, at: &Placement) -> Option<&'a Arc<PodTemplate>> {
     match owner {
         Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
@@ -121,7 +124,7 @@ pub fn images(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Pa
     state.images.values().filter(|image| image.unusable.is_none()).map(|image| image.digest.clone()).chain(used).collect()
 }
 
-/// The share of a server.
+/// Returns what `server` saves in a run of this backup.
 pub fn part(state: &ClusterState, backup: &Backup, server: &Name) -> Part {
     let mut volumes = volumes(state, server);
     match &backup.subject {
@@ -157,7 +160,7 @@ impl Survey<'_> {
         if spec.is_none() && !mounts.any(|mount| !mount.read_only && self.volumes.contains(&mount.source)) {
             return None;
         }
-        // Another container that shares a volume with the subject is only frozen, with its own hooks.
+        // A container that only shares a volume with the subject is frozen with its own hooks, but not checked.
         let is_subject = match &self.backup.subject {
             Subject::Container(_) => spec.is_some(),
             Subject::Job(name) => owner == Owner::Job(name),
@@ -170,7 +173,8 @@ impl Survey<'_> {
         Some((Workload { name, id: at.id, template: Arc::clone(template), spec, checks }, writer))
     }
 
-    /// The template with the anonymous volumes of a job's instance as mounts, so that they are frozen and checked like named ones.
+    /// Returns the template with the anonymous volumes of a job's instance added as mounts, so that they are frozen and checked
+    /// like named volumes.
     fn with_anonymous_volumes(&self, template: &PodTemplate, instance: &str, server: &Name) -> Arc<PodTemplate> {
         let mut template = template.clone();
         for member in &mut template.containers {
@@ -180,7 +184,8 @@ impl Survey<'_> {
         Arc::new(template)
     }
 
-    /// The spec of a container whose own files are saved. One that has ended must not run again after a restore.
+    /// Returns the spec of a standalone container whose writable layer is saved. A container that has exited is saved as stopped,
+    /// so that it does not run again after a restore.
     fn saved_spec(&self, owner: Owner<'_>, at: &Placement) -> Option<ContainerSpec> {
         let Owner::Container(name) = owner else { return None };
         let spec = self.state.containers.get(name).filter(|spec| match &self.backup.subject {
@@ -191,7 +196,8 @@ impl Survey<'_> {
         Some(ContainerSpec { power: if has_ended { Power::Off } else { spec.power }, ..ContainerSpec::clone(spec) })
     }
 
-    /// Those of the backup, else of the container's labels, else of its image's.
+    /// Returns the hooks for an instance. The backup's own hooks take precedence over the container's labels, and those over the
+    /// image's labels.
     fn hooks(&self, template: &PodTemplate, is_subject: bool) -> Hooks {
         let image = digests(template).next().and_then(|digest| self.state.images.values().find(|image| image.digest == digest));
         let hook = |given: &Option<String>, label: &str| {
@@ -218,13 +224,14 @@ impl Survey<'_> {
         given.map(with).unwrap_or_default()
     }
 
-    /// The engine starts, and reads every row.
+    /// Returns the proof checks for a managed database: the engine must start, and every database must be dumped in full.
     fn database_checks(&self, owner: Owner<'_>) -> Option<Vec<Check>> {
         let dumps = database(self.state, owner.name())?.databases.iter().map(|name| control_command(&["dump", name]));
         Some([control_command(&["ready"])].into_iter().chain(dumps).map(Check::Command).collect())
     }
 
-    /// Many programs cannot become healthy without a network, and would keep a whole cluster's proof red.
+    /// Returns the container's health check as a proof check. Cluster backups get none: many programs cannot become healthy
+    /// without a network, and would make every proof of the cluster fail.
     fn health_check(&self, template: &PodTemplate) -> Option<Check> {
         let is_whole = template.dangerous_flags().is_empty() && template.volumes().all(|volume| self.volumes.contains(volume));
         let main = template.containers.first().filter(|_| is_whole && self.backup.subject != Subject::Cluster)?;

@@ -1,4 +1,4 @@
-//! Finds the restore points that are the last ones with the data of a volume.
+//! Finds the restore points that must not expire because they have the last copy of a volume's data.
 
 use api::{
     Name, Span,
@@ -6,12 +6,13 @@ use api::{
 };
 use std::collections::BTreeMap;
 
-/// A volume counts as emptied when its size or its number of files falls below one part in this many.
+/// A volume counts as emptied when its size or its number of files shrinks by more than this factor.
 const SHRINK_FACTOR: u64 = 10;
-/// Smaller volumes count as emptied only when nothing is left, because one edit can change their size that much.
+/// A volume below this size counts as emptied only when nothing is left, because a single edit can shrink it by `SHRINK_FACTOR`.
 const SHRINK_BYTES_MIN: u64 = 64 << 10;
 const SHRINK_FILES_MIN: u64 = 20;
-/// A cluster's backup holds a deleted volume this long. Deleting volumes is routine there, and would otherwise stop all expiry.
+/// How long a cluster backup holds the last restore point of a deleted volume. Volumes are deleted routinely in a cluster, so an
+/// unlimited hold would stop all expiry.
 const DELETED_VOLUME_HOLD: Span = Span::seconds(30 * 86_400);
 
 /// A restore point with its volumes, by name and then by server.
@@ -20,7 +21,7 @@ pub(super) struct Inventory<'a> {
     volumes: BTreeMap<String, BTreeMap<Name, VolumeStats>>,
 }
 
-/// A hold, and the later restore point that shows the loss.
+/// A hold on a restore point, with the later restore point (the witness) that shows that the data was lost.
 pub(super) struct Finding<'a> {
     pub hold: Hold,
     pub witness: &'a Point,
@@ -41,7 +42,8 @@ impl<'a> Inventory<'a> {
         self.volumes.get(name).into_iter().flatten()
     }
 
-    /// What became of one of this point's volumes in the later points. None: a later point continues its data.
+    /// Returns how one of this point's volumes was lost, and the later point that shows the loss. Returns `None` if a later point
+    /// still has the volume's data.
     fn loss(&self, server: &Name, old: &VolumeStats, later: &[&Self]) -> Option<(Loss, &'a Point)> {
         let successor = later.iter().find_map(|next| {
             let (_, new) = next.volumes_named(&old.name).find(|(holder, new)| is_same_volume(old, new, *holder == server))?;
@@ -54,7 +56,7 @@ impl<'a> Inventory<'a> {
         }
         let is_new = |holder: &Name| holder == server || self.volumes_named(&old.name).all(|(former, _)| former != holder);
         let replaced = later.iter().find(|next| next.volumes_named(&old.name).any(|(holder, _)| is_new(holder)));
-        // An incomplete point says nothing about a server that it lacks.
+        // An incomplete restore point is no evidence about a server that is missing from it.
         let gone = later.iter().find(|next| next.point.complete || next.point.parts.contains_key(server));
         match (successor, gone, replaced) {
             (Some((_, point)), ..) => Some((Loss::Emptied, point)),
@@ -65,7 +67,7 @@ impl<'a> Inventory<'a> {
     }
 }
 
-/// Whether two snapshots have the same volume, and not only two volumes of one name.
+/// Whether `old` and `new` describe the same volume, rather than two different volumes with the same name.
 fn is_same_volume(old: &VolumeStats, new: &VolumeStats, is_same_server: bool) -> bool {
     match (old.record.zip(new.record), old.born.zip(new.born)) {
         (Some((old, new)), _) if old == new => true,
@@ -84,7 +86,7 @@ fn has_shrunk(old: &VolumeStats, new: &VolumeStats) -> bool {
         || old.files.zip(new.files).is_some_and(|(old, new)| fell(old, new, SHRINK_FILES_MIN))
 }
 
-/// Every loss of data between the restore points of one series. The points and the result are ordered oldest first.
+/// Finds every loss of data between the restore points of one series. Both the points and the result are ordered oldest first.
 pub(super) fn find_losses<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
     let mut all = Vec::new();
     for (at, inventory) in points.iter().enumerate() {
@@ -101,7 +103,8 @@ pub(super) fn find_losses<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
     all
 }
 
-/// A volume that is emptied again and again, such as a queue, holds only its newest and its largest point.
+/// Whether a hold can be dropped in favour of others. For a volume that is emptied repeatedly, such as a queue, only the newest
+/// and the largest point are held.
 pub(super) fn is_superseded(hold: &Hold, all: &[Hold]) -> bool {
     let others =
         || all.iter().filter(|other| (other.loss, &other.volume, &other.server) == (hold.loss, &hold.volume, &hold.server));

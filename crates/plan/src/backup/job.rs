@@ -17,14 +17,14 @@ use std::{
     sync::Arc,
 };
 
-/// The template that is in force for a job.
+/// Returns the template that the job's instances should currently run.
 pub fn template<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Arc<PodTemplate>> {
     let spec = state.jobs.get(name)?;
     template_of(spec, effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref)))
 }
 
-/// The job's share of a server's volumes, the anonymous ones of its slots included. Without a record, a volume on a server that the
-/// job does not use only has the same name.
+/// Returns the volumes in `present` that belong to the job on this server, including the anonymous volumes of its slots. A volume
+/// without a record is skipped if the job does not use the server, because it is then an unrelated volume of the same name.
 pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTreeSet<String>) -> BTreeSet<String> {
     let is_used = servers_of(state, Owner::Job(name)).contains(server);
     let mounted: BTreeSet<_> = template(state, name).into_iter().flat_map(|template| template.volumes()).collect();
@@ -33,7 +33,7 @@ pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTree
     present.iter().filter(|volume| is_own(volume) && (is_used || state.volumes.contains_key(*volume))).cloned().collect()
 }
 
-/// The server of each slot that has data on one server.
+/// Returns the server that has the local data of each slot. The map is empty if the job keeps no local data.
 pub fn homes(state: &ClusterState, name: &Name) -> BTreeMap<u32, Name> {
     let has_data = template(state, name).is_some_and(|template| crate::storage::locality::has_data(state, template));
     let Some(plan) = state.job_plans.get(name).filter(|_| has_data) else { return BTreeMap::new() };
@@ -41,21 +41,21 @@ pub fn homes(state: &ClusterState, name: &Name) -> BTreeMap<u32, Name> {
     placed.chain(plan.homes.iter().map(|home| (home.slot, home.server.clone()))).collect()
 }
 
-/// The volumes that one server saved, and where they are restored.
+/// The volumes that one server saved, and the server on which they are restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeRestore {
-    /// The server that saved them.
+    /// The server that saved the volumes.
     pub origin: Name,
-    /// The server that gets them.
+    /// The server on which the volumes are restored.
     pub server: Name,
-    /// The new name of each volume, by its name in the snapshot.
+    /// Maps each volume's name in the backup to its name after the restore.
     pub volumes: BTreeMap<String, String>,
 }
 
-/// A saved job, fitted to the cluster that it is restored in.
+/// A saved job, adapted to the cluster in which it is restored.
 #[derive(Clone, Debug)]
 pub struct RestoredJob {
-    /// The job's spec. It has only the revision that was in force.
+    /// The job's spec, with only the revision that was in effect at the time of the backup.
     pub spec: JobSpec,
     /// The server that has the volumes of each slot.
     homes: BTreeMap<u32, Name>,
@@ -64,7 +64,8 @@ pub struct RestoredJob {
 }
 
 impl RestoredJob {
-    /// The plan that binds the slots to their restored volumes. The planner stops the instances of the job that is replaced.
+    /// Returns a plan that binds the slots to their restored volumes. It keeps the placements of the `replaced` job, so that the
+    /// planner stops those instances.
     pub fn plan(&self, replaced: Option<&JobPlan>, now: Timestamp) -> JobPlan {
         JobPlan {
             placements: replaced.map(|plan| plan.placements.clone()).unwrap_or_default(),
@@ -79,24 +80,24 @@ impl RestoredJob {
     }
 }
 
-/// The inputs of a job's restore.
+/// The inputs for restoring a job.
 pub struct Request<'a> {
-    /// The cluster as it is now.
+    /// The current cluster state.
     pub cluster: &'a ClusterState,
-    /// The cluster as it was saved.
+    /// The cluster state in the restore point.
     pub saved: &'a ClusterState,
     /// The contents of the restore point.
     pub parts: &'a ServerContents,
     /// The job's name in the restore point.
     pub name: &'a Name,
-    /// The name of a copy beside the original.
+    /// The new name, if the job is restored as a copy next to the original.
     pub copy_name: Option<&'a Name>,
-    /// The server for all volumes. Default: each returns to its own server.
+    /// The server on which all volumes are restored. By default each volume returns to the server that saved it.
     pub server: Option<&'a Name>,
 }
 
 impl Request<'_> {
-    /// Decides the job and the places of its volumes. Also returns warnings.
+    /// Returns the restored job, the servers on which its volumes are restored, and warnings for the user.
     pub fn layout(&self) -> Result<(RestoredJob, Vec<VolumeRestore>, Vec<String>)> {
         let (saved, name) = (self.saved, self.name);
         let found = saved.jobs.get(name).zip(template(saved, name));
@@ -119,7 +120,7 @@ impl Request<'_> {
     fn volume_restores(&self) -> Result<Vec<VolumeRestore>> {
         let renamed = |old: String| (old.clone(), self.restored_name(&old));
         let mut origins: Vec<_> = self.parts.iter().collect();
-        // Servers that still exist get their own volumes back before the others look for a place.
+        // Servers that still exist get their own volumes back first. Volumes of removed servers are placed afterwards.
         origins.sort_by_key(|(origin, _)| !self.cluster.servers.contains_key(*origin));
         let mut all: Vec<VolumeRestore> = Vec::new();
         for (origin, contents) in origins {
@@ -133,7 +134,8 @@ impl Request<'_> {
         Ok(all)
     }
 
-    /// The name of an anonymous volume begins with that of its job.
+    /// Returns a volume's name after the restore. An anonymous volume's name starts with its job's name, so a copy replaces that
+    /// prefix.
     fn restored_name(&self, volume: &str) -> String {
         match (self.copy_name, Slot::from_volume_name(volume)) {
             (None, _) => volume.to_owned(),
@@ -142,7 +144,8 @@ impl Request<'_> {
         }
     }
 
-    /// A server has one volume of a name, so the volumes of two servers cannot go to the same one.
+    /// Chooses the server for the volumes saved by `origin`. Volume names are unique per server, so same-named volumes from two
+    /// servers cannot go to the same one.
     fn server_for(&self, origin: &Name, volumes: &BTreeMap<String, String>, placed: &[VolumeRestore]) -> Result<Name> {
         let holder = volumes.values().find_map(|name| self.cluster.volumes.get(name)?.holder.as_ref());
         let candidates: Vec<&Name> = match self.server.or(holder).or(self.cluster.servers.contains_key(origin).then_some(origin))
@@ -170,7 +173,7 @@ impl Request<'_> {
                 let error = format!("the restore point lacks the volumes of {}/{slot}, which were on {origin}", self.name);
                 return Err(Error::conflict(error).hint("choose a complete restore point with --point"));
             }
-            // A slot without volumes returns to the directories of its bind mounts.
+            // A slot without volumes returns to the server that has the directories of its bind mounts.
             let delivered = deliveries.iter().find(|delivery| delivery.origin == origin).map(|delivery| &delivery.server);
             let server = delivered.or(self.server).or(self.cluster.servers.contains_key(&origin).then_some(&origin));
             all.extend(server.map(|server| (slot, server.clone())));
@@ -178,7 +181,8 @@ impl Request<'_> {
         Ok(all)
     }
 
-    /// A shared volume that was deleted comes back as a local one. An instance on any other server would get an empty volume.
+    /// Finds a shared volume that has been deleted since the backup and is restored as a local one, and returns it with its
+    /// server. An instance on any other server would get an empty volume.
     fn find_unshared_volume<'d>(&self, deliveries: &'d [VolumeRestore]) -> Result<Option<(&'d String, &'d Name)>> {
         let mut all = deliveries.iter().flat_map(|delivery| delivery.volumes.iter().map(move |names| (names, &delivery.server)));
         match all.find(|((old, new), _)| is_shared(self.saved, old) && !is_shared(self.cluster, new)) {
@@ -190,7 +194,8 @@ impl Request<'_> {
         }
     }
 
-    /// Drops the servers that this cluster lacks. A copy takes no ports, addresses or work from its original.
+    /// Adapts a saved spec by dropping the servers that this cluster does not have. A copy is also scaled to 0 and gets none of
+    /// the original's ports or addresses.
     fn adapt_spec(&self, mut spec: JobSpec, homes: &BTreeMap<u32, Name>) -> JobSpec {
         let servers = &mut spec.placement.servers;
         if !servers.is_empty() {

@@ -15,10 +15,10 @@ use api::{
     resource::Backup,
 };
 
-/// A failed run is repeated after this time, unless the schedule is sooner.
+/// The delay before a failed run is retried, unless the next scheduled run comes sooner.
 const RETRY_DELAY: Span = Span::seconds(900);
 
-/// When the next run is due. Runs that were missed are made up for by one.
+/// Returns when the next backup run is due. Any number of missed runs results in a single catch-up run.
 pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     match &status.run {
         None => Timestamp(0),
@@ -27,7 +27,7 @@ pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     }
 }
 
-/// Whether the newest restore point should be proven now.
+/// Whether the newest restore point is due for a proof (a test restore).
 pub fn is_proof_due(spec: &Backup, status: &Status) -> bool {
     let is_after =
         |saved: Timestamp, last: &Outcome| saved > last.at && (last.error.is_some() || saved.since(last.at) >= spec.prove_every);

@@ -1,4 +1,4 @@
-//! Names what a subject needs and its backup does not save.
+//! Warns about data and dependencies that a backup's subject needs but the backup does not save.
 
 use super::{contents::Part, job};
 use api::{
@@ -11,10 +11,10 @@ use api::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most warnings of one run. They are stored in the backup's status, whose size is limited.
+/// The maximum number of warnings per run. Warnings are stored in the backup's status, whose size is limited.
 const WARNINGS_MAX: usize = 50;
 
-/// The warnings of a run that saves these parts.
+/// Returns the warnings for a backup run that saves `parts`.
 pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Part>) -> Vec<String> {
     let containers = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
     let jobs = state.jobs.keys().filter_map(|name| Some((Owner::Job(name), job::template(state, name)?.as_ref())));
@@ -42,7 +42,7 @@ pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, 
     truncate(all)
 }
 
-/// Cuts a list of warnings to a length that can be stored.
+/// Truncates a list of warnings to a length that can be stored.
 pub fn truncate(mut warnings: Vec<String>) -> Vec<String> {
     if warnings.len() > WARNINGS_MAX {
         let more = warnings.split_off(WARNINGS_MAX).len();
@@ -58,7 +58,7 @@ fn as_subject(owner: Owner<'_>) -> Subject {
     }
 }
 
-/// One warning for each place that holds data of a container or job, and is not in its restore point.
+/// Returns one warning for each mount, device or volume of a container or job whose data is not in the restore point.
 pub fn unsaved_data(
     state: &ClusterState,
     owner: Owner<'_>,
@@ -78,8 +78,8 @@ pub fn unsaved_data(
     places.into_iter().map(|place| sanitise_message(format!("{place} of {} is not saved", as_subject(owner)))).collect()
 }
 
-/// The anonymous volumes that a job's slots should have. An instance that an earlier release started keeps that data in its own
-/// files, which are not saved. A lone container keeps it there too, but its own files are saved.
+/// Returns the anonymous volumes that a job's slots should have. An instance started by an earlier release keeps that data in its
+/// writable layer, which is not saved. A standalone container does too, but its writable layer is saved.
 fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerTemplate) -> Vec<Mount> {
     let Owner::Job(name) = owner else { return Vec::new() };
     let image = state.images.values().find(|image| member.image.digest.as_ref() == Some(&image.digest));
@@ -87,7 +87,7 @@ fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerT
     job::homes(state, name).into_keys().flat_map(|number| Slot { job: name.as_str(), number }.mounts(member, declared)).collect()
 }
 
-/// What has to exist before a container or job can be restored.
+/// Returns a warning for each network, container or job that must exist before this container or job can be restored.
 fn dependencies(owner: Owner<'_>, template: &PodTemplate) -> impl Iterator<Item = String> {
     let networks = template.attachments.iter().map(|attachment| format!("the network {}", attachment.network));
     let earlier = template.after.iter().map(|after| format!("the container or job {}", after.name));

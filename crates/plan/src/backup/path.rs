@@ -1,4 +1,4 @@
-//! Finds the volume that holds a path which a user wants to restore.
+//! Finds the volume that contains a path which the user wants to restore.
 
 use api::{Error, Result, backup::Subject, error::sanitise_message, spec::PodTemplate};
 use std::path::{Component, Path, PathBuf};
@@ -6,13 +6,13 @@ use std::path::{Component, Path, PathBuf};
 /// A file or directory in a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumePath {
-    /// The volume's name.
     pub volume: String,
-    /// The path from the top of the volume. It is relative, not empty, and has no `.` or `..`.
+    /// The path relative to the volume's root. It is not empty and has no `.` or `..` components.
     pub path: String,
 }
 
-/// Resolves a path. A volume's paths begin at its top. Those of a container or job are the ones that its programs see.
+/// Resolves a user's path to a volume and a path inside it. If the subject is a volume, the path is relative to its root. If it
+/// is a container or job, the path is the one seen inside the container.
 pub fn resolve(subject: &Subject, template: Option<&PodTemplate>, text: &str) -> Result<VolumePath> {
     let path = normalized(text)?;
     let (volume, inside) = match (subject, template) {
@@ -48,7 +48,7 @@ fn resolve_mount(subject: &Subject, template: &PodTemplate, path: &Path) -> Resu
             kind.as_str()
         ))));
     }
-    // The first container of a pod wins among equally deep mounts.
+    // Among equally deep mounts, the one in the pod's first container wins.
     let mounts = template.containers.iter().rev().flat_map(|member| &member.mounts);
     let above = mounts.filter_map(|mount| Some((mount, path.strip_prefix(&mount.target).ok()?)));
     match above.max_by_key(|(mount, _)| Path::new(&mount.target).components().count()) {

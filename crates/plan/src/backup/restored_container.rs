@@ -1,4 +1,5 @@
-//! Containers that are made from a backup. They begin stopped, so that they can be given their files.
+//! Builds the specs of containers that are restored from a backup. They are created stopped, so that their files can be restored
+//! before they start.
 
 use api::{
     Name, Span, Timestamp,
@@ -7,7 +8,7 @@ use api::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// A stopped container on a server, with no address, host name or service of its original.
+/// Returns the spec of a stopped container on `server`. It has none of the original's fixed address, host names or services.
 pub fn stopped_spec(name: Name, template: PodTemplate, server: &Name, now: Timestamp) -> ContainerSpec {
     ContainerSpec {
         name,
@@ -25,7 +26,8 @@ pub fn stopped_spec(name: Name, template: PodTemplate, server: &Name, now: Times
     }
 }
 
-/// The template of a proof. It reaches no network and no live data. Its volumes are those that were restored into `directory`.
+/// Returns the template for a proof (a test restore). The container has no network and no access to live data. It mounts only the
+/// volumes that were restored into `directory`.
 pub fn isolated_template(original: &PodTemplate, backup: &Name, volumes: &BTreeSet<String>, directory: &str) -> PodTemplate {
     let mut copy = original.clone();
     (copy.publish, copy.after, copy.attachments, copy.allow, copy.shared, copy.naming.aliases) = Default::default();
@@ -47,12 +49,13 @@ fn strip_checks_and_privileges(member: &mut ContainerTemplate) {
     }
 }
 
-/// The name of a volume in a copy that is restored beside its original.
+/// Returns the new name of a volume when its container is restored as a copy next to the original.
 pub fn copy_volume_name(container: &Name, volume: &str) -> String {
     format!("{container}-{volume}")
 }
 
-/// The template of such a copy: it has volumes of its own, and takes no port or address from the original.
+/// Returns the template for a copy that is restored next to the original. The copy has its own volumes, and none of the
+/// original's published ports, fixed addresses or aliases.
 pub fn copy_template(original: &PodTemplate, name: &Name) -> PodTemplate {
     let mut copy = original.clone();
     (copy.publish, copy.naming.aliases) = Default::default();

@@ -1,7 +1,7 @@
-//! Ways between servers and containers: what has to be tried to find the hop that is broken, and what it means.
+//! Checks network paths between servers and containers: which probes to run to find a broken hop, and what their results mean.
 //!
-//! The steps of a way are in the order in which they are needed, but a later one that works proves the earlier ones: a firewall may keep
-//! pings from a server and let its tunnel through.
+//! The steps of a path are ordered from the lowest layer up, but a later step that succeeds proves the earlier ones. For example,
+//! a firewall may drop pings to a server and still let its tunnel through.
 
 use crate::{
     network::dns_names::address,
@@ -24,34 +24,34 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddrV4},
 };
 
-/// A way that is looked at from one server.
+/// The check of one network path, in one direction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathCheck {
-    /// Who tries it.
+    /// The server that runs the probes.
     pub server: Name,
     from: String,
     to: String,
     steps: Vec<Step>,
-    /// The steps are alternatives: one that works is enough.
+    /// Whether the steps are alternatives, so that one success is enough.
     any: bool,
-    /// What is known without trying.
+    /// The result, if it follows from the configuration without any probe.
     known: Option<PathCheckView>,
-    /// The problems that the servers at its ends report, such as a firewall of the host.
+    /// The problems that the servers at both ends report, such as a host firewall.
     reported: Vec<String>,
 }
 
-/// One thing to try, and what it means if it does not work.
+/// One probe of a path, with the diagnosis to show if it fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Step {
     attempt: ConnectivityProbe,
     hop: Hop,
     message: String,
     hint: String,
-    /// If this works, so do those before it.
+    /// Whether the success of this step proves that all earlier steps work.
     proves: bool,
 }
 
-/// The ways to look at.
+/// Returns the paths to check: both directions between the two given ends, or between all pairs of servers if none are given.
 pub fn path_checks(state: &ClusterState, ends: &PathCheckQuery) -> Result<Vec<PathCheck>> {
     let servers = || state.servers.values().map(AsRef::as_ref);
     let (from, to) = match (&ends.from, &ends.to) {
@@ -65,7 +65,7 @@ pub fn path_checks(state: &ClusterState, ends: &PathCheckQuery) -> Result<Vec<Pa
     Ok([(&from, &to), (&to, &from)].into_iter().flat_map(|(from, to)| from.paths_to(state, to)).collect())
 }
 
-/// A server, or a container on it.
+/// One end of a network path: a server, or a container on that server.
 struct PathEnd<'a> {
     target: &'a Target,
     name: &'a Name,
@@ -79,7 +79,7 @@ impl<'a> PathEnd<'a> {
         if let Some(server) = state.servers.get(name).filter(|_| target.slot.is_none() && target.server.is_none()) {
             return Ok(Self { target, name, server, container: None });
         }
-        // During a replacement a slot has two instances, of which the one that serves is meant.
+        // During a replacement a slot has two instances. Prefer the one that is ready.
         let placed = explain::instances(state, target).map(|(_, placement)| placement);
         let placement = placed.min_by_key(|placement| (placement.wanted != Wanted::Run, !state.is_ready(placement)));
         let placement =
@@ -94,7 +94,8 @@ impl<'a> PathEnd<'a> {
         servers.into_iter().chain(self.to_container(state, to)).collect()
     }
 
-    /// What leads to this address on another server, if that is something of the network's own: its other end answers by itself.
+    /// Returns the step that tests a WireGuard or BGP network's own link to the other server, by pinging that server's gateway
+    /// address in the network. Returns `None` for other network types, and within one server.
     fn network_link_step(&self, state: &ClusterState, to: &PathEnd<'_>, address: Ipv4Addr) -> Option<Step> {
         let network = resource::network::containing(state, address)?;
         let (from, far) = (self.server, to.server);
@@ -126,7 +127,7 @@ impl<'a> PathEnd<'a> {
         lone.or_else(|| state.jobs.get(self.name).map(|spec| spec.template.as_ref()))
     }
 
-    /// The container's networks, each with its address there. The cluster's own comes first.
+    /// Returns the container's networks, each with its address there. The default network comes first.
     fn addresses(&self, state: &'a ClusterState) -> Vec<(&'a str, Ipv4Addr)> {
         let Some((at, template)) = self.container.zip(self.template(state)) else { return Vec::new() };
         let first = address(state, template, at).filter(|_| template.network == NetworkMode::Cluster);
@@ -134,7 +135,7 @@ impl<'a> PathEnd<'a> {
         first.map(|address| (DEFAULT, address)).into_iter().chain(further).collect()
     }
 
-    /// The rules that let this container connect to the other, each with the address that it opens.
+    /// Returns the rules that allow this container to connect to `to`, each with the destination address that it applies to.
     fn rules_to(&self, state: &'a ClusterState, to: &PathEnd<'a>) -> Vec<(&'a Rule, Ipv4Addr)> {
         let mut all = Vec::new();
         for (own, _) in self.addresses(state) {
@@ -151,7 +152,8 @@ impl<'a> PathEnd<'a> {
         self.addresses(state).into_iter().find_map(|(own, _)| denies(own))
     }
 
-    /// The way to a container of another network. None: rules allow only the opposite direction, or only UDP, which cannot be tried.
+    /// Builds the check of a path to a container in another network. Returns `None` if the rules allow only the opposite
+    /// direction, or only UDP, which cannot be probed.
     fn across_networks(&self, state: &'a ClusterState, to: &PathEnd<'a>, path: PathCheck) -> Option<PathCheck> {
         let rules = self.rules_to(state, to);
         if rules.is_empty() && to.rules_to(state, self).is_empty() {
@@ -178,11 +180,12 @@ impl<'a> PathEnd<'a> {
         Some(PathCheck { any: true, ..steps.fold(path, PathCheck::step) }).filter(|check| !check.steps.is_empty())
     }
 
-    /// The way to a container: from another container, or from a server that its firewall blocks.
+    /// Builds the check of a path to a container, either from another container or from a server that the container's firewall
+    /// blocks.
     fn to_container(&self, state: &ClusterState, to: &PathEnd<'_>) -> Option<PathCheck> {
         to.container?;
         let check = PathCheck::new(self.server, self.target, to.target).with_problems(state, &to.server.name);
-        // A database's firewall lets pings through, so no attempt would find it.
+        // A database's firewall lets pings through, so no probe would detect that it blocks this client.
         if let Some(explain::Refusal { message, hint }) = explain::refusal(state, to.name, self.target) {
             return Some(PathCheck { known: Some(check.view(Some((Hop::Container, message, hint)))), ..check });
         }
@@ -243,7 +246,7 @@ impl PathCheck {
         Self { reported: lines.collect(), ..self }
     }
 
-    /// What people see: which hop is broken, why, and what to do.
+    /// Builds the result that the user sees: which hop is broken, why, and what to do about it.
     fn view(&self, broken: Option<(Hop, String, String)>) -> PathCheckView {
         let (from, to) = (self.from.clone(), self.to.clone());
         let hints: Vec<_> = self.reported.iter().chain(broken.iter().map(|(.., hint)| hint)).map(String::as_str).collect();
@@ -257,12 +260,12 @@ impl PathCheck {
         self
     }
 
-    /// What its server has to try.
+    /// Returns the probes that the path's source server has to run.
     pub fn probes(&self) -> impl Iterator<Item = &ConnectivityProbe> {
         self.steps.iter().map(|step| &step.attempt)
     }
 
-    /// What was found, given what came of each attempt. None: its server did not answer.
+    /// Diagnoses the path from the outcome of each probe. `outcomes` is `None` if the source server did not respond.
     pub fn diagnose(&self, outcomes: Option<&[Outcome]>) -> PathCheckView {
         if let Some(known) = &self.known {
             return known.clone();
@@ -294,7 +297,7 @@ fn mtu_step(attempt: ConnectivityProbe, from: &Name, to: &Name) -> Step {
     }
 }
 
-/// From one server to another: by their own addresses, and by the tunnel.
+/// Builds the check of the path between two servers: first over their own addresses, then through the tunnel.
 fn between_servers(cluster: &ClusterState, from: &ServerSpec, to: &ServerSpec) -> PathCheck {
     let check = PathCheck::new(from, &from.name, &to.name).with_problems(cluster, &to.name);
     let ping = |to, whole| ConnectivityProbe { from: None, what: ProbeKind::Ping { to, whole } };
@@ -322,7 +325,7 @@ fn between_servers(cluster: &ClusterState, from: &ServerSpec, to: &ServerSpec) -
         .step(mtu_step(ping(tunnel, true), &from.name, &to.name))
 }
 
-/// The address by which one container reaches another.
+/// Returns the address of `to` in a network that both containers are in.
 fn address_in_common_network(state: &ClusterState, from: &PathEnd<'_>, to: &PathEnd<'_>) -> Option<Ipv4Addr> {
     let own = from.addresses(state);
     to.addresses(state).into_iter().find(|(network, _)| own.iter().any(|(own, _)| own == network)).map(|(_, address)| address)

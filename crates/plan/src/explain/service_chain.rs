@@ -1,4 +1,5 @@
-//! The chain of a managed service: what is to be probed, and what the snapshot and the findings come to.
+//! Builds the chain of a managed service: the hops of a request as `roost show` draws them, based on the cluster state and live
+//! probe results.
 
 use crate::resource::{
     config_dir::Https,
@@ -29,24 +30,23 @@ use std::{
     net::SocketAddrV4,
 };
 
-/// What was found out just now.
+/// The results of probing a managed service just now.
 #[derive(Default)]
 pub struct ProbeResults {
-    /// What each container says of itself.
+    /// The status that each of the service's containers reported.
     pub statuses: BTreeMap<Name, Status>,
     /// Whether each backend accepts a connection.
     pub probes: BTreeMap<SocketAddrV4, Outcome>,
 }
 
-/// A managed service that is looked at.
+/// The inputs for building the chain of one managed service.
 pub struct ChainBuilder<'a> {
-    /// The cluster.
     pub state: &'a ClusterState,
-    /// The service.
+    /// The record of the managed service.
     pub record: &'a Record,
-    /// Its containers.
+    /// The service's containers.
     pub runs: &'a [ResourceContainer],
-    /// Only the site of this host name.
+    /// If set, only the site with this host name is included.
     pub host: Option<&'a str>,
 }
 
@@ -57,7 +57,8 @@ struct Route {
 }
 
 impl ChainBuilder<'_> {
-    /// Backends to connect to. HAProxy checks its own too, but takes a new one to be up until its checks have failed.
+    /// Returns the backend addresses to probe. HAProxy checks its backends too, but treats a new one as up until its checks have
+    /// failed.
     pub fn probe_targets(&self) -> BTreeSet<SocketAddrV4> {
         if matches!(&self.record.spec, Spec::Lb(lb) if lb.protocol == Traffic::Udp) {
             return BTreeSet::new();
@@ -67,7 +68,7 @@ impl ChainBuilder<'_> {
         members.filter(|member| !member.vacant).filter_map(|member| member.address()).collect()
     }
 
-    /// Its containers but those of keepalived.
+    /// Returns the service's containers, except those that run keepalived.
     pub fn main_containers(&self) -> impl Iterator<Item = &ResourceContainer> {
         self.runs.iter().filter(|runs| !self.is_keepalived(runs))
     }
@@ -76,7 +77,7 @@ impl ChainBuilder<'_> {
         self.state.containers.get(&runs.name).is_some_and(|spec| spec.template.network == NetworkMode::Host)
     }
 
-    /// The chain.
+    /// Builds the chain from the cluster state and the probe results.
     pub fn build(&self, found: &ProbeResults) -> Chain {
         let mut chain = self.record.spec.floating_ip().map(|vip| self.floating_ip_chain(vip, found)).unwrap_or_default();
         chain.connections = found.statuses.values().filter_map(|status| status.connections).reduce(|a, b| a + b);
@@ -228,7 +229,8 @@ impl ChainBuilder<'_> {
         members.iter().map(link).collect()
     }
 
-    /// The firewall that keeps the service from a backend: that of a database, or that of a network other than the cluster's own.
+    /// Explains which firewall blocks the service from a backend, if any: a database's client list, or the isolation of a network
+    /// other than the default one.
     fn firewall_fault(&self, member: &Member) -> Option<String> {
         let at = member.address()?;
         if let Some(refusal) = self.main_containers().find_map(|runs| explain::refusal_at(self.state, *at.ip(), &runs.name)) {

@@ -1,4 +1,4 @@
-//! Why something is as it is, in words: for `roost why`.
+//! Generates the explanations that `roost why` prints for containers, jobs, instances and servers.
 
 use crate::{
     network::dns_names::address,
@@ -25,8 +25,8 @@ use api::{
 };
 use std::net::Ipv4Addr;
 
-/// Explains a container, a job, one instance of a job (there or missing), or a server. Fails with `NotFound` when there is no
-/// such thing.
+/// Explains the state of a container, a job, one slot of a job (with or without an instance), or a server. Fails with `NotFound`
+/// if the target does not exist.
 pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Explanation> {
     let view = ClusterView::new(state, now);
     if let Some(server) = target.server.as_ref().filter(|server| view.index(server).is_none()) {
@@ -46,7 +46,7 @@ pub fn why(state: &ClusterState, target: &Target, now: Timestamp) -> Result<Expl
     answer.map(|why| crate::resource::db::clients::explain::with_refusals(state, target, why))
 }
 
-/// What helps a container, or an instance of a job, that finds no place.
+/// Returns advice on how to get a container or a job's instance placed when it fits on no server.
 pub fn remedy(state: &ClusterState, target: &Target, now: Timestamp) -> Option<String> {
     let view = ClusterView::new(state, now);
     match (state.jobs.get(&target.name), state.containers.get(&target.name), target.slot) {
@@ -71,7 +71,7 @@ fn plan_of(state: &ClusterState, job: &Name) -> JobPlan {
     state.job_plans.get(job).map(|plan| plan.as_ref().clone()).unwrap_or_default()
 }
 
-/// One instance of a job.
+/// Explains one slot of a job.
 fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Explanation> {
     let display = format!("{}/{slot}", spec.name);
     let plan = plan_of(view.state, &spec.name);
@@ -101,7 +101,7 @@ fn explain_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32) -> Result<Exp
     })
 }
 
-/// A slot that the job does not ask for: on its way out, or not there.
+/// Explains a slot above the job's instance count. Its instance is either being removed or does not exist.
 fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last: Option<&Placement>) -> Result<Explanation> {
     let (name, count) = (&spec.name, spec.count);
     let display = format!("{name}/{slot}");
@@ -114,7 +114,7 @@ fn explain_surplus_slot(view: &ClusterView<'_>, spec: &JobSpec, slot: u32, last:
     Ok(Explanation { answer, facts: vec![describe_other_instance(view, last)], fix: Some(fix) })
 }
 
-/// An instance that waits: for its pause after a failure, for its turn, or for a place.
+/// Explains a slot that is waiting: for its back-off after a failure, for a dependency, or for a server to run on.
 fn explain_waiting_slot(view: &ClusterView<'_>, job @ Job { spec, plan }: Job<'_>, slot: u32) -> Explanation {
     let display = &*format!("{}/{slot}", spec.name);
     let mut facts: Vec<String> = plan
@@ -159,7 +159,7 @@ fn explain_dependency(view: &ClusterView<'_>, display: &str, after: &StartDepend
     Explanation { answer, facts, fix: Some(format!("see: roost why {}", after.name)) }
 }
 
-/// The sentence for a job that `per_server` holds back.
+/// Explains a slot that is waiting because the job's per-server limit is too low for the number of available servers.
 fn explain_server_limit(view: &ClusterView<'_>, spec: &JobSpec, display: &str, reasons: &[String]) -> Option<Explanation> {
     let up = view.servers.iter().filter(|server| server.liveness == Liveness::Alive && !server.spec.draining).count();
     let (name, count) = (&spec.name, spec.count);
@@ -176,14 +176,14 @@ fn times(count: u32) -> String {
     if count == 1 { "once".to_owned() } else { format!("{count} times in a row") }
 }
 
-/// The address that leads to an instance.
+/// Returns the address at which an instance is reached.
 fn instance_address(view: &ClusterView<'_>, one: &Placement) -> Option<Ipv4Addr> {
     let mut all = workloads(view.state).flat_map(|own| own.placements().iter().map(move |placement| (own, placement)));
     let (workload, _) = all.find(|(_, placement)| placement.id == one.id)?;
     address(view.state, workload.template_of(one)?, one)
 }
 
-/// An instance that is placed and shall run.
+/// Explains an instance that is placed and meant to run.
 fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Explanation {
     let (server, address) = (&one.server, instance_address(view, one).unwrap_or(one.address));
     let report = view.report(one);
@@ -232,7 +232,7 @@ fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
     }
 }
 
-/// Another instance of the same slot.
+/// Describes another instance of the slot that is being explained, such as one that is draining.
 fn describe_other_instance(view: &ClusterView<'_>, other: &Placement) -> String {
     let what = match (other.wanted, view.observe(other)) {
         (Wanted::Run, ObservedState::Lost) => "stays planned until there is another place for it",
@@ -243,13 +243,13 @@ fn describe_other_instance(view: &ClusterView<'_>, other: &Placement) -> String 
     format!("instance {} on {} at {} (revision {}) {what}", other.id, other.server, other.address, other.revision)
 }
 
-/// Why no server takes another instance of a slot.
+/// Explains why no server can run another instance of a slot.
 fn placement_failure(view: &ClusterView<'_>, job: Job<'_>, slot: u32) -> PlacementFailure {
     let ground = PlacementInputs { view, fleet: &build_fleet(view, &Drafts::default(), 0), groups: &Groups::from_view(view) };
     job::explain_unplaced(ground, job, slot)
 }
 
-/// Why an instance that should leave its server is still there.
+/// Explains why an instance that should leave its server is still there.
 fn leaving_facts(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan, one: &Placement) -> Vec<String> {
     let groups = Groups::from_view(view);
     let Some(cause) = job::eviction_reason(view, &groups, spec, one) else { return Vec::new() };
@@ -296,13 +296,13 @@ fn explain_job(view: &ClusterView<'_>, spec: &JobSpec) -> Explanation {
     Explanation { answer: format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"), facts, fix }
 }
 
-/// How the instance that failed last has ended, and its last lines.
+/// Returns lines that describe the job's most recent instance failure, including its last log lines.
 fn last_failure(plan: &JobPlan) -> impl Iterator<Item = String> {
     let lines = plan.last_failure.iter().flat_map(|failure| failure.lines()).enumerate();
     lines.map(|(at, line)| if at == 0 { format!("failed last: {line}") } else { format!("  {line}") })
 }
 
-/// Instances named one by one in an answer.
+/// The maximum number of instances that one explanation lists individually.
 const MAX_LISTED_INSTANCES: usize = 10;
 
 fn format_instance_count(count: u32) -> String {

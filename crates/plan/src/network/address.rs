@@ -1,27 +1,29 @@
-//! Addresses: which ones of its server's subnet are taken, and which one a new instance gets.
+//! Tracks which IPv4 addresses of a subnet are in use, and allocates one for a new instance.
 
 use api::{InstanceId, cluster::server::ServerSpec};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
-/// Addresses of a subnet that instances may have: all but the network's, the gateway's (the first) and the broadcast.
+/// Returns how many addresses of a subnet are available to instances: all except the network, gateway (first host) and broadcast
+/// addresses.
 pub(crate) fn usable_count(subnet: Ipv4Net) -> u32 {
     let all = u32::from(subnet.broadcast()) - u32::from(subnet.network());
     all.saturating_sub(2)
 }
 
-/// May an instance on this server have this address?
+/// Whether `address` is a valid instance address in the server's subnet.
 pub(crate) fn is_usable(server: &ServerSpec, address: Ipv4Addr) -> bool {
     let subnet = server.subnet;
     subnet.contains(&address) && address != subnet.network() && address != subnet.broadcast() && address != server.gateway()
 }
 
-/// The addresses of one server: a bit for each that instances may have.
+/// A bitmap of the addresses in one subnet that can be allocated to instances.
 pub(crate) struct AddressPool {
     first: u32,
     size: u32,
     free: u32,
-    /// As long as the highest one taken needs: most servers use few.
+    /// One bit per address, set if it is allocated. The vector only grows up to the highest allocated address, because most
+    /// servers use few.
     taken: Vec<u64>,
 }
 
@@ -30,13 +32,13 @@ impl AddressPool {
         Self::for_subnet(server.subnet)
     }
 
-    /// Those of any subnet: the first is the gateway's.
+    /// Creates an empty pool for a subnet. The first host address is reserved for the gateway.
     pub fn for_subnet(subnet: Ipv4Net) -> Self {
         let size = usable_count(subnet);
         Self { first: u32::from(subnet.network()).saturating_add(2), size, free: size, taken: Vec::new() }
     }
 
-    /// The host addresses of a subnet that are in a range.
+    /// Creates an empty pool of the host addresses of `subnet` that are also in `range`.
     pub fn for_range(subnet: Ipv4Net, range: Ipv4Net) -> Self {
         let first = u32::from(range.network()).max(u32::from(subnet.network()).saturating_add(1));
         let end = u32::from(range.broadcast()).saturating_add(1).min(subnet.broadcast().into());
@@ -44,12 +46,12 @@ impl AddressPool {
         Self { first, size, free: size, taken: Vec::new() }
     }
 
-    /// Whether this is one that instances may have.
+    /// Whether the address belongs to this pool, allocated or not.
     pub fn contains(&self, address: Ipv4Addr) -> bool {
         self.bit(address).is_some()
     }
 
-    /// How many are free.
+    /// Returns the number of free addresses.
     pub fn free_count(&self) -> u32 {
         self.free
     }
@@ -59,7 +61,7 @@ impl AddressPool {
         Some(((offset / 64) as usize, 1 << (offset % 64)))
     }
 
-    /// Takes one. One that is not of this pool, or is taken, changes nothing.
+    /// Marks an address as allocated. Does nothing if it is outside the pool or already allocated.
     pub fn reserve(&mut self, address: Ipv4Addr) {
         let Some((word, bit)) = self.bit(address) else { return };
         if self.taken.len() <= word {
@@ -73,8 +75,8 @@ impl AddressPool {
         self.bit(address).is_some_and(|(word, bit)| self.taken.get(word).is_some_and(|taken| taken & bit != 0))
     }
 
-    /// The address for a new instance: the search begins at a place that moves on with every instance made, so that an
-    /// address just given back is not handed out again until the subnet has been gone round.
+    /// Picks a free address for a new instance. The search starts at an offset derived from the instance id, so a recently
+    /// released address is not reused until allocation has wrapped around the subnet.
     pub fn choose(&self, id: InstanceId) -> Option<Ipv4Addr> {
         if self.free == 0 {
             return None;

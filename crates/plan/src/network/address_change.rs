@@ -1,4 +1,4 @@
-//! Gives a placed container the static address that its spec asks for. It stays the same instance, so it keeps its files.
+//! Moves a placed container to the static address that its spec requests. It remains the same instance, so it keeps its files.
 
 use crate::{
     network::{address::is_usable, lease::set_plan},
@@ -10,16 +10,16 @@ use api::{
 };
 use std::{collections::HashSet, net::Ipv4Addr};
 
-/// Adds the new addresses to a proposal. A container keeps its old one while another has the new one.
+/// Adds the requested address changes to a proposal. A container keeps its old address while another instance has the new one.
 pub(crate) fn apply_address_changes(state: &ClusterState, proposal: &mut Proposal) {
     if address_requests(state).next().is_none() {
         return;
     }
-    // The address that one container leaves may be the one that another asks for.
+    // Repeat, because the address that one container releases may be the one that another requests.
     while grant(state, proposal) {}
 }
 
-/// Grants the wishes for free addresses. True if there was one.
+/// Grants the requests for addresses that are free. Returns whether any was granted.
 fn grant(state: &ClusterState, proposal: &mut Proposal) -> bool {
     let (next, mut granted) = (apply(state, proposal), false);
     let mut taken: HashSet<Ipv4Addr> = next.placements().map(|(_, placement)| placement.address).collect();
@@ -31,7 +31,8 @@ fn grant(state: &ClusterState, proposal: &mut Proposal) -> bool {
     granted
 }
 
-/// Containers that ask for another address of their server. Those of nouns are left alone: nobody would restart them.
+/// Returns the containers that request a different address in their server's subnet. Containers that belong to a resource are
+/// skipped, because nothing would restart them.
 fn address_requests(state: &ClusterState) -> impl Iterator<Item = (&Name, &ContainerPlan, Ipv4Addr)> {
     state.containers.iter().filter_map(|(name, spec)| {
         let (address, plan) = (spec.address?, state.container_plans.get(name)?);

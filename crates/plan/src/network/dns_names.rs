@@ -1,4 +1,4 @@
-//! Names: which addresses answer to a job, an instance and a container. They follow from the plan and the reports.
+//! Builds the cluster's DNS name table from the plan and the reports: the addresses of each job, instance and container.
 
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
@@ -18,7 +18,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// The address that leads to an instance: its own, or its server's where it has none. None: no address does.
+/// Returns the address at which an instance is reached: its own, or its server's if it uses the host network. Returns `None` if
+/// there is no such IPv4 address.
 pub fn address(state: &ClusterState, template: &PodTemplate, placement: &Placement) -> Option<Ipv4Addr> {
     match template.network {
         NetworkMode::Cluster | NetworkMode::Attached => placement.primary_address(template.network),
@@ -30,12 +31,12 @@ pub fn address(state: &ClusterState, template: &PodTemplate, placement: &Placeme
     }
 }
 
-/// Names that instances have beside their own, as they are found.
+/// Collects the DNS aliases of instances, each with its addresses.
 #[derive(Default)]
 struct Aliases(BTreeMap<Name, Vec<Ipv4Addr>>);
 
 impl Aliases {
-    /// An instance that serves, by its address, and by those in networks that know it by other names.
+    /// Adds a ready instance under its pod-wide aliases, and under the aliases of each network that it is attached to.
     fn add(&mut self, template: &PodTemplate, placement: &Placement, address: Ipv4Addr) {
         self.add_address(&template.naming.aliases, address);
         for lease in &placement.leases {
@@ -56,17 +57,18 @@ impl Aliases {
         }
     }
 
-    /// Who is called so by name comes first: an alias leads nowhere else.
+    /// Adds the aliases to the name table, except those that are also the name of a job or container, which takes precedence.
     fn merge_into(self, state: &ClusterState, names: &mut BTreeMap<String, Vec<Ipv4Addr>>) {
         let is_free = |alias: &Name| !state.jobs.contains_key(alias) && !state.containers.contains_key(alias);
         names.extend(self.0.into_iter().filter(|(alias, _)| is_free(alias)).map(|(alias, own)| (alias.to_string(), own)));
     }
 }
 
-/// What DNS answers, relative to the cluster's domain. A name nobody serves is absent.
+/// Builds the DNS name table, with names relative to the cluster's domain. A job or container without a ready instance has no
+/// entry.
 ///
-/// A job's name has one address per slot, in order of slots: that of the newest instance that serves, so that there are
-/// never two of one slot while an upgrade replaces it.
+/// A job's name has one address per slot, in slot order. It is the address of the newest ready instance, so a slot never appears
+/// twice while an upgrade replaces its instance.
 pub fn name_table(state: &ClusterState) -> NameTable {
     let view = ClusterView::new(state, Timestamp::default());
     let (mut names, mut aliases, mut lease_servers) = (BTreeMap::new(), Aliases::default(), BTreeMap::new());
@@ -79,7 +81,7 @@ pub fn name_table(state: &ClusterState) -> NameTable {
             let own: Vec<Ipv4Addr> = std::iter::once(address).chain(further).collect();
             aliases.add(template, placement, address);
             lease_servers.extend(placement.leases.iter().map(|lease| (lease.address, placement.server.clone())));
-            // Several may share their server's.
+            // Several instances in the host network may share their server's address.
             if template.network == NetworkMode::Cluster || !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -90,7 +92,7 @@ pub fn name_table(state: &ClusterState) -> NameTable {
             continue;
         }
         let (name, vip) = (workload.name.to_string(), workload.vip());
-        // As in Swarm: the name leads to the virtual address, and this one to who is behind it.
+        // As in Docker Swarm, the job's name resolves to its virtual address, and `tasks.NAME` resolves to the instances.
         vip.map(|_| names.insert(format!("tasks.{name}"), addresses.clone()));
         names.insert(name, vip.map_or(addresses, |vip| vec![vip]));
     }
@@ -107,10 +109,11 @@ pub fn name_table(state: &ClusterState) -> NameTable {
     }
 }
 
-/// The domain of services, once there are endpoints.
+/// The DNS domain for service discovery. It is forwarded only if the cluster has a discovery endpoint.
 const SERVICE_DOMAIN: &str = "consul";
 
-/// Endpoints answer for services. One that is not there is not asked.
+/// Maps the service discovery domain to the addresses of the ready discovery endpoints. The map is empty if the cluster has no
+/// endpoints.
 fn forwarded_domains(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;
     let endpoints = state.records.of_kind(Kind::Endpoint).map(|record| &record.name);
@@ -122,8 +125,9 @@ fn forwarded_domains(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> 
     if all.is_empty() { BTreeMap::new() } else { [(SERVICE_DOMAIN.to_owned(), all.into_iter().flatten().collect())].into() }
 }
 
-/// Host names, each with the addresses of the web server that has it as a site, else of its container's server. One whose container does not serve is there
-/// without addresses, so that nobody asks elsewhere for it.
+/// Maps each external host name to the addresses of the web server that has it as a site, or else to the address of its
+/// container's server. If the container is not ready, the name is listed without addresses, so that queries for it are not
+/// forwarded upstream.
 fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let state = view.state;
     let named = state.containers.iter().flat_map(|(name, spec)| spec.hosts.iter().map(move |host| (name, host)));
@@ -147,7 +151,7 @@ fn host_names(view: &ClusterView<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     named.map(|(name, host)| (host.clone(), address(name, host).unwrap_or_default())).collect()
 }
 
-/// The instance of each slot that names and routes lead to.
+/// Returns the instance of each slot that receives traffic: the newest one that is ready and meant to run.
 pub(crate) fn routable_by_slot<'a>(view: &ClusterView<'_>, placements: &'a [Placement]) -> BTreeMap<u32, &'a Placement> {
     let mut chosen: BTreeMap<u32, &Placement> = BTreeMap::new();
     for placement in placements.iter().filter(|placement| is_routable(view, placement)) {
@@ -159,12 +163,13 @@ pub(crate) fn routable_by_slot<'a>(view: &ClusterView<'_>, placements: &'a [Plac
     chosen
 }
 
-/// May names and routes lead to this instance?
+/// Whether DNS names and routes may point to this instance. It must be ready and meant to run.
 pub(crate) fn is_routable(view: &ClusterView<'_>, placement: &Placement) -> bool {
     placement.wanted == Wanted::Run && view.observe(placement) == ObservedState::Serving
 }
 
-/// The addresses at which containers reach a web server: its floating IP, else those of its servers that are not lost.
+/// Returns the addresses at which containers reach a web server: its floating IP, or else the addresses of its servers that are
+/// not lost.
 fn entry_addresses(state: &ClusterState, webserver: &Webserver) -> Vec<Ipv4Addr> {
     if let Some(vip) = &webserver.vip {
         return vec![vip.address];

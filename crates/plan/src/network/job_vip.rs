@@ -1,4 +1,4 @@
-//! Virtual addresses: which one a job gets.
+//! Allocates the virtual addresses of jobs.
 
 use api::{
     ClusterState, Error, Result,
@@ -7,7 +7,8 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// What is asked for, with all that was left open: an address of its own, and the ports that the job publishes.
+/// Validates a job's virtual address settings and fills in the defaults: the next free address, and the ports that the job
+/// publishes.
 pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplate) -> Result<Vip> {
     if vip.ports.is_empty() {
         let published = template.publish.iter();
@@ -38,7 +39,8 @@ pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplat
     Ok(vip)
 }
 
-/// The first subnet of the cluster's range: the last that a server would get.
+/// Returns the subnet for virtual addresses: the first one of the cluster's range, which is the last that a server would get.
+/// Fails if a server uses it.
 fn vip_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
     let first = Ipv4Net::new(cluster.range.network(), cluster.server_prefix).map_err(|error| Error::failed(error.to_string()))?;

@@ -1,7 +1,8 @@
-//! Rotation of WireGuard keys: when one begins, and its next step.
+//! Rotates the servers' WireGuard keys: decides when a rotation starts, and what its next step is.
 //!
-//! A server makes a new key; all others accept it beside the old one; the server switches; the old key is forgotten. Each step is stored
-//! before the next begins, and the mesh works after each, so a rotation can stop anywhere for any time.
+//! A server generates a new key, all other servers accept it alongside the old one, the server switches, and the old key is
+//! dropped. Each step is stored before the next starts, and the mesh works after each, so a rotation can pause at any step for
+//! any length of time.
 
 use crate::resource::network;
 use api::{
@@ -14,7 +15,8 @@ use api::{
     resource::NetworkType,
 };
 
-/// The records that begin a rotation for these servers, or for all when none is named. A rotation that is under way goes on.
+/// Returns the updated server specs that start a key rotation on the named servers, or on all servers if `names` is empty. A
+/// rotation that is already in progress continues.
 pub fn request(state: &ClusterState, names: &[Name]) -> Result<Vec<ServerSpec>> {
     if let Some(name) = names.iter().find(|name| !state.servers.contains_key(*name)) {
         return Err(Error::not_found(format!("no server {name}")).hint("see: roost server list"));
@@ -27,18 +29,19 @@ pub fn request(state: &ClusterState, names: &[Name]) -> Result<Vec<ServerSpec>> 
     Ok(asked.filter(|server| server.mesh.rotation.is_none()).filter_map(|server| start(server)).collect())
 }
 
-/// The records that change now: rotations take their next step, or the oldest key begins one.
+/// Returns the server specs that change now, because a rotation takes its next step or the oldest key is due for rotation.
 pub fn steps(state: &ClusterState, now: Timestamp) -> Vec<ServerSpec> {
     let aged = oldest_key(state).filter(|(_, due)| *due <= now).and_then(|(server, _)| start(server));
     state.servers.values().filter_map(|server| advance(state, server, now)).chain(aged).collect()
 }
 
-/// The time until a key is too old. None: only a change of the cluster can begin a rotation.
+/// Returns the time until the oldest key is due for rotation. `None` means that no rotation can start until the cluster changes.
 pub fn next_due(state: &ClusterState, now: Timestamp) -> Option<Span> {
     oldest_key(state).map(|(_, due)| due.since(now))
 }
 
-/// The next key to be rotated by age, and when. One is rotated at a time, and none in a cluster that encrypts nothing.
+/// Returns the server with the oldest key, and the time at which that key is due for rotation. Returns `None` while another
+/// rotation is in progress or a server is not alive, and in a cluster without an encrypted network.
 fn oldest_key(state: &ClusterState) -> Option<(&ServerSpec, Timestamp)> {
     let cluster = state.cluster.as_ref()?;
     let mut kinds = std::iter::once(cluster.network).chain(network::all(state).map(|(_, network)| network.kind));
@@ -51,7 +54,8 @@ fn oldest_key(state: &ClusterState) -> Option<(&ServerSpec, Timestamp)> {
     Some((server, server.key_created_at().after(cluster.key_age.unwrap_or(KEY_AGE))))
 }
 
-/// A server that the manager does not hear may still exchange packets with the others.
+/// Returns a server that is not alive from the manager's point of view. Such a server blocks rotation, because it may still
+/// exchange packets with the others.
 fn unreachable_server(state: &ClusterState) -> Option<&Name> {
     state.servers.keys().find(|name| state.liveness(name) != Liveness::Alive)
 }
@@ -68,7 +72,7 @@ fn with_rotation(server: &ServerSpec, rotation: Rotation) -> ServerSpec {
 
 fn advance(state: &ClusterState, server: &ServerSpec, now: Timestamp) -> Option<ServerSpec> {
     let rotation = server.mesh.rotation?;
-    // The agent began a session after the switch, and told the key with its facts.
+    // The agent reconnected after switching keys, and reported the new key in its server facts.
     if let Some(key) = server.facts.wireguard.filter(|key| *key != rotation.old) {
         return Some(finish(server, key, now));
     }

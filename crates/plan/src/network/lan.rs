@@ -1,11 +1,12 @@
-//! Addresses on a physical LAN. No container gets the address of the router or of a server, which would cut that off.
+//! Allocates addresses on a physical LAN. A container never gets the address of the router or of a server, which would make that
+//! machine unreachable.
 
 use crate::network::address::AddressPool;
 use api::{ClusterState, Error, Result, resource::network::Lan};
 use ipnet::Ipv4Net;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The addresses that are handed out.
+/// Returns the pool of LAN addresses that can be allocated to containers.
 pub(crate) fn pool(state: &ClusterState, lan: &Lan, subnet: Ipv4Net) -> AddressPool {
     let mut pool = AddressPool::for_range(subnet, lan.ip_range.unwrap_or(subnet));
     pool.reserve(lan.router(subnet));
@@ -17,7 +18,8 @@ pub(crate) fn pool(state: &ClusterState, lan: &Lan, subnet: Ipv4Net) -> AddressP
     pool
 }
 
-/// Refuses a static address that no container may have. It may be outside the range, as in docker.
+/// Rejects a static address that is reserved or belongs to a server. As in Docker, the address may be outside the allocation
+/// range.
 pub(crate) fn check(state: &ClusterState, lan: &Lan, subnet: Ipv4Net, address: Ipv4Addr) -> Result<()> {
     if [subnet.network(), subnet.broadcast(), lan.router(subnet)].contains(&address) {
         return Err(Error::usage(format!("address {address} is the LAN's own or its gateway's: use another of {subnet}")));

@@ -1,5 +1,5 @@
-//! Leases: the addresses that instances have in the networks they are attached to. They are part of the placement, and follow its template
-//! while the instance runs.
+//! Allocates leases: the addresses of instances in the additional networks to which they are attached. Leases are part of the
+//! placement, and are updated when the template changes while the instance runs.
 
 use crate::{
     network::{address::AddressPool, lan},
@@ -20,16 +20,17 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::HashMap, net::Ipv4Addr};
 
-/// Adds to a proposal what instances get and give back of networks. Nothing, and at no cost, where there are no networks but the cluster's.
+/// Adds to the proposal the leases that instances gain and release. Returns immediately if the cluster has only the default
+/// network.
 pub(crate) fn update_leases(state: &ClusterState, proposal: &mut Proposal) {
     if state.records.of_kind(Kind::Network).next().is_none() {
         return;
     }
-    // An address that is given back may be the one that somebody waits for.
+    // Repeat, because another instance may be waiting for an address that was just released.
     while update_once(state, proposal) {}
 }
 
-/// Renews every instance's leases once. True if an address was given back.
+/// Updates every instance's leases once. Returns `true` if an address was released.
 fn update_once(state: &ClusterState, proposal: &mut Proposal) -> bool {
     let next = apply(state, proposal);
     let mut allocator = Allocator::new(&next);
@@ -57,7 +58,7 @@ fn update_once(state: &ClusterState, proposal: &mut Proposal) -> bool {
     allocator.has_released
 }
 
-/// Sets the plan of a name in a proposal.
+/// Inserts or replaces the plan for `name` in a proposal's list of plans.
 pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
     match plans.iter_mut().find(|(known, _)| known == name) {
         Some((_, known)) => *known = Some(plan),
@@ -65,12 +66,12 @@ pub(crate) fn set_plan<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan:
     }
 }
 
-/// Which addresses of which subnet are taken.
+/// Tracks which addresses are in use in each network's subnets, and allocates new ones.
 struct Allocator<'a> {
     state: &'a ClusterState,
     pools: HashMap<Ipv4Net, AddressPool>,
     taken: HashMap<&'a Name, Vec<Ipv4Addr>>,
-    /// An address was given back. It still counts as taken here.
+    /// Whether an address was released. This allocator still treats it as in use.
     has_released: bool,
 }
 
@@ -83,7 +84,7 @@ impl<'a> Allocator<'a> {
         Self { state, pools: HashMap::new(), taken, has_released: false }
     }
 
-    /// The addresses of a network that are free on a server.
+    /// Returns the address pool for `part`, the subnet that a network has on one server.
     fn pool(&mut self, name: &Name, part: Ipv4Net) -> &mut AddressPool {
         let taken = self.taken.get(name).map(Vec::as_slice).unwrap_or_default();
         self.pools.entry(part).or_insert_with(|| {
@@ -94,7 +95,8 @@ impl<'a> Allocator<'a> {
         })
     }
 
-    /// Takes the address that is asked for, or any. On a LAN the former may be outside the pool.
+    /// Allocates the attachment's requested address, or any free one if it has none. On a LAN, a requested address may be outside
+    /// the pool.
     fn allocate(&mut self, attachment: &'a Attachment, part: Ipv4Net, placement: &Placement) -> Option<Ipv4Addr> {
         let name = &attachment.network;
         let address = match attachment.address {
@@ -107,7 +109,7 @@ impl<'a> Allocator<'a> {
         Some(address)
     }
 
-    /// The leases an instance is to have, when those are others than it has.
+    /// Returns the leases that an instance should have, or `None` if they are unchanged.
     fn updated_leases(&mut self, template: &'a PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
         let idle = template.attachments.is_empty() && placement.leases.is_empty();
         if idle || placement.wanted != Wanted::Run {
@@ -139,13 +141,14 @@ impl<'a> Allocator<'a> {
     }
 }
 
-/// `eth0` is the link to the cluster's own network, where there is one.
+/// Returns the lowest unused interface number. `eth0` is reserved for the default network unless the pod is only in attached
+/// networks.
 fn free_interface_number(mode: NetworkMode, leases: &[Lease]) -> u8 {
     let first = u8::from(mode != NetworkMode::Attached);
     (first..u8::MAX).find(|number| leases.iter().all(|lease| lease.number != *number)).unwrap_or(u8::MAX)
 }
 
-/// The servers that have all networks of a template. None: any.
+/// Returns the servers on which all of a template's networks are available. `None` means any server.
 pub(crate) fn servers_with_networks(view: &ClusterView<'_>, template: &PodTemplate) -> Option<ServerSet> {
     if template.attachments.is_empty() {
         return None;
@@ -162,7 +165,7 @@ pub(crate) fn servers_with_networks(view: &ClusterView<'_>, template: &PodTempla
     Some(fit.map(|(index, _)| index).collect())
 }
 
-/// Those of both lists. None: any.
+/// Intersects two sets of servers, where `None` stands for all servers.
 pub(crate) fn intersect(one: Option<ServerSet>, other: Option<ServerSet>) -> Option<ServerSet> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.intersection(&other).copied().collect()),
@@ -170,7 +173,8 @@ pub(crate) fn intersect(one: Option<ServerSet>, other: Option<ServerSet>) -> Opt
     }
 }
 
-/// Refuses attachments that cannot be: each network once, with addresses that are in it and nobody else's.
+/// Validates a template's network attachments. Each network may appear only once, and a requested address must be in its subnet
+/// and not in use.
 pub fn validate_attachments(state: &ClusterState, workload: Owner<'_>, template: &PodTemplate) -> Result<()> {
     let all = &template.attachments;
     if let (false, NetworkMode::None | NetworkMode::Host) = (all.is_empty(), template.network) {
@@ -212,7 +216,7 @@ fn unknown_network_error(state: &ClusterState, name: &Name) -> Error {
         .suggest(name.as_str(), known)
 }
 
-/// An address that somebody wants in a network.
+/// A request for a specific address in a network.
 struct AddressRequest<'a> {
     name: &'a Name,
     network: &'a Network,

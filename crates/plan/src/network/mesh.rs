@@ -18,11 +18,12 @@ pub struct Origin {
     pub sent: IpAddr,
     /// The source address as the manager sees it.
     pub seen: IpAddr,
-    /// The server's recorded address is on one of its own interfaces.
+    /// Whether the server's recorded address is on one of its own interfaces.
     pub has_address: bool,
 }
 
-/// A server is behind NAT when its source address is rewritten on the way to the manager.
+/// Returns the NAT settings of a server whose source address is rewritten on the way to the manager. Returns `None` for a
+/// manager, and for a server that is not behind NAT.
 pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> Option<Nat> {
     let is_encrypted = state.cluster.as_ref().is_some_and(|cluster| cluster.network == NetworkType::Wireguard);
     (origin.sent != origin.seen && !server.manager).then(|| Nat {
@@ -31,7 +32,7 @@ pub fn detect_nat(state: &ClusterState, server: &ServerSpec, origin: Origin) -> 
     })
 }
 
-/// What a server is told about the mesh.
+/// Builds the WireGuard mesh settings for one server's assignment.
 pub(crate) fn mesh_settings(state: &ClusterState, own: &ServerSpec) -> Mesh {
     let others = || state.servers.values().filter(|server| server.name != own.name);
     let rotations = others().filter_map(|server| server.mesh.rotation);
@@ -47,13 +48,14 @@ pub(crate) fn mesh_settings(state: &ClusterState, own: &ServerSpec) -> Mesh {
     }
 }
 
-/// Whether this server forwards packets between others.
+/// Whether this server relays packets between servers that are behind NAT.
 pub(crate) fn is_relay(state: &ClusterState, server: &ServerSpec) -> bool {
     let mut behind_nat = state.servers.values().filter(|server| !server.accepts_inbound());
     behind_nat.nth(1).is_some() && relay(state).is_some_and(|relay| relay.name == server.name)
 }
 
-/// The manager's server relays, because every server is known to reach it.
+/// Returns the server that relays packets between servers behind NAT. A manager is preferred, because every server is known to
+/// reach it.
 fn relay(state: &ClusterState) -> Option<&ServerSpec> {
     let reachable = state.servers.values().filter(|server| server.accepts_inbound() && server.facts.wireguard.is_some());
     reachable.min_by_key(|server| (!server.manager, server.number)).map(AsRef::as_ref)

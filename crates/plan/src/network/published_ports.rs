@@ -1,4 +1,5 @@
-//! Published ports: who has one already, be it a job, a container, a program of a server, or Roost itself.
+//! Detects conflicts between published ports and the ports of jobs, containers, host programs and Roost itself, and chooses free
+//! ports.
 
 use crate::workload::{PortScope, workloads};
 use api::{
@@ -9,31 +10,31 @@ use api::{
     spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, PublishedPort},
 };
 
-/// Complaints about ports that `who` would publish and somebody else has: a sentence each, empty when all are free.
+/// Returns one message for each conflict between the ports that the workload `name` would publish and those of other workloads.
 ///
-/// A job needs its ports on every server. A lone container needs them on its own; while that is not chosen yet, only the jobs' stand
-/// against it, for the planner will find it a server where they are free.
+/// A job needs its ports on every server, and a standalone container only on its own. While a container has no server yet, only
+/// the ports of jobs and load balancers conflict with it, because the planner will choose a server where its ports are free.
 pub fn port_conflicts(state: &ClusterState, template: &PodTemplate, name: &Name, reach: PortScope<'_>) -> Vec<String> {
     ports_taken(state, &template.publish, name, reach)
 }
 
-/// The same for ports without a template.
+/// Returns one message for each conflict between `ports` and the ports that workloads other than `name` publish.
 pub fn ports_taken(state: &ClusterState, ports: &[PublishedPort], name: &Name, reach: PortScope<'_>) -> Vec<String> {
     ports.iter().flat_map(|port| workload_conflicts(state, port.host_ports(), name, reach)).map(Conflict::message).collect()
 }
 
-/// Complaints about ports that are not for pods: Roost's own anywhere, and those that programs have on the servers in question. To be
-/// asked of ports that are newly published: what is published already was there before the program.
+/// Returns one message for each conflict with Roost's own ports, or with a program that listens on one of the servers in `reach`.
+/// Call this only for newly published ports, because a port that is already published was there before the program.
 pub fn ports_in_use(state: &ClusterState, wanted: &[PublishedPort], reach: PortScope<'_>) -> Vec<String> {
     wanted.iter().flat_map(|port| host_conflicts(state, port.host_ports(), reach)).map(Conflict::message).collect()
 }
 
-/// Wanted ports that have another owner.
+/// A conflict between requested ports and ports that already have an owner.
 struct Conflict {
     wanted: PortRange,
-    /// All ports of the other owner's entry, including those that are not wanted.
+    /// The owner's whole port range, including the ports that were not requested.
     other: PortRange,
-    /// The rest of the sentence, up to its advice.
+    /// The middle of the message, which names the owner and precedes the advice.
     cause: String,
 }
 
@@ -45,7 +46,7 @@ impl Conflict {
     }
 }
 
-/// Conflicts with the ports of balancers, jobs and containers other than `who`.
+/// Returns the conflicts with the ports of load balancers, jobs and containers, except those of the workload `requester`.
 fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name, reach: PortScope<'_>) -> Vec<Conflict> {
     let mut out = Vec::new();
     for (name, own) in &state.forwards {
@@ -70,7 +71,7 @@ fn workload_conflicts(state: &ClusterState, wanted: PortRange, requester: &Name,
     out
 }
 
-/// Conflicts with Roost's own ports and with programs of the servers.
+/// Returns the conflicts with Roost's own ports and with programs that listen on the servers.
 fn host_conflicts(state: &ClusterState, wanted: PortRange, reach: PortScope<'_>) -> Vec<Conflict> {
     let conflict = |port, cause| Conflict { wanted, other: PortRange::new(port, 1, wanted.protocol), cause };
     let own = RESERVED_PORTS.iter().filter(|(port, protocol, _)| wanted.is_blocked_by(*port, *protocol));
@@ -83,18 +84,19 @@ fn host_conflicts(state: &ClusterState, wanted: PortRange, reach: PortScope<'_>)
     out
 }
 
-/// The last port that is given to a container which asks for any. It is the last that Linux gives to programs (`ip_local_port_range`).
+/// The highest host port that is assigned automatically. It is the end of Linux's default ephemeral port range
+/// (`ip_local_port_range`).
 const LAST_EPHEMERAL_PORT: u16 = 60_999;
 
-/// Chooses the ports of a server that were left open, as 0: those in the pod if they are free, else the lowest free ones. A range stays
-/// in one piece.
+/// Assigns a host port to each published port whose host port is 0: the container's port if that is free, or else the lowest free
+/// ephemeral port. A port range stays contiguous.
 pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Name, reach: PortScope<'_>) {
     for index in 0..template.publish.len() {
         let port = template.publish[index];
         if port.host != 0 || port.container == 0 {
             continue;
         }
-        // The last port of whatever is in the way, after which the search goes on.
+        // The last port of the conflicting ranges, if any. The search continues after it.
         let obstacle = |host: u16| {
             let wanted = PublishedPort { host, ..port }.host_ports();
             let conflicts =
@@ -108,14 +110,14 @@ pub fn choose_ports(state: &ClusterState, template: &mut PodTemplate, name: &Nam
     }
 }
 
-/// Whether a container's program has ended by itself. It keeps its ports, for it can be started again.
+/// Whether a container's process has exited. The container keeps its ports, because it can be restarted.
 fn has_ended(state: &ClusterState, container: &Name) -> bool {
     let placement = state.container_plans.get(container).and_then(|plan| plan.placement.as_ref());
     let seen = placement.and_then(|one| state.reports.get(&one.server)?.instances.get(&one.id));
     seen.is_some_and(|seen| seen.phase == Phase::Exited)
 }
 
-/// The first entry of a template that has any of these ports of the server.
+/// Returns the first of a template's published host port ranges that overlaps `wanted`.
 fn overlapping(template: &PodTemplate, wanted: PortRange) -> Option<PortRange> {
     let chosen = template.publish.iter().filter(|port| port.host != 0);
     chosen.map(PublishedPort::host_ports).find(|other| other.overlap(wanted).is_some())

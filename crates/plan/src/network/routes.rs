@@ -1,4 +1,4 @@
-//! Routes: which pods stand behind a server's published ports.
+//! Computes each server's routes: its published ports, and the pods that they forward to.
 
 use crate::{
     network::dns_names::{is_routable, routable_by_slot},
@@ -16,13 +16,13 @@ use std::{
     net::{Ipv4Addr, SocketAddrV4},
 };
 
-/// Ports and the pods behind them, with the name they belong to: the first that claimed a port keeps it.
+/// The routes of one server, by port. The first workload to claim a port keeps it.
 type RouteTable<'a> = BTreeMap<Port, Claim<'a>>;
 
-/// A port or a range, of the server or of a virtual address.
+/// A port range, either of the server or of a virtual address.
 type Port = (Option<Ipv4Addr>, PortRange);
 
-/// Whose a port is, on which address, and where it leads.
+/// The owner of a published port, the address that it is bound to, and the targets that it forwards to.
 #[derive(Clone)]
 pub(crate) struct Claim<'a> {
     owner: &'a Name,
@@ -31,9 +31,10 @@ pub(crate) struct Claim<'a> {
     targets: Vec<Backend>,
 }
 
-/// Every port of a server that leads to pods: a job's on every server, a lone container's on its own.
+/// Returns every published port of a server with its targets. A job's ports are on every server, and a standalone container's
+/// only on its own.
 ///
-/// A port whose pods do not serve is there without targets, so that it is refused rather than unknown.
+/// A port without ready pods is listed without targets, so that connections to it are refused.
 pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
     let view = ClusterView::new(state, Timestamp::default());
     let mut table = job_routes(&view);
@@ -44,7 +45,7 @@ pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
     finish(table)
 }
 
-/// Adds the ports of a server that its kernel balances.
+/// Adds the ports of the layer 4 load balancers on this server, which the kernel forwards.
 pub(crate) fn add_forwards<'a>(state: &'a ClusterState, table: &mut RouteTable<'a>, server: &Name) {
     for (owner, forward) in state.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
         let Route { address, vip, spread, targets, .. } = forward.route.clone();
@@ -52,13 +53,13 @@ pub(crate) fn add_forwards<'a>(state: &'a ClusterState, table: &mut RouteTable<'
     }
 }
 
-/// Lone containers that shall be somewhere.
+/// Returns the standalone containers that are placed and meant to run.
 pub(crate) fn placed_containers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Placement)> {
     let plans = state.container_plans.iter().filter(|(name, _)| state.containers.contains_key(*name));
     plans.filter_map(|(name, plan)| Some((name, plan.placement.as_ref()?))).filter(|(_, p)| p.wanted == Wanted::Run)
 }
 
-/// The routes that every server has.
+/// Returns the routes for the ports and virtual addresses of jobs, which are the same on every server.
 pub(crate) fn job_routes<'a>(view: &ClusterView<'a>) -> RouteTable<'a> {
     let mut table = RouteTable::new();
     for (job, spec) in &view.state.jobs {
@@ -79,7 +80,7 @@ pub(crate) fn job_routes<'a>(view: &ClusterView<'a>) -> RouteTable<'a> {
     table
 }
 
-/// Ports of a job's virtual address, each with all instances that serve behind it.
+/// Returns the ports of a job's virtual address, each with all the job's ready instances as targets.
 fn vip_routes<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
     vip.ports.iter().map(|port| {
         let backend =
@@ -92,12 +93,12 @@ fn vip_routes<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> i
     })
 }
 
-/// Adds a lone container's own ports.
+/// Adds the published ports of a standalone container.
 pub(crate) fn add_container<'a>(view: &ClusterView<'a>, table: &mut RouteTable<'a>, name: &'a Name, placement: &Placement) {
     let Some(spec) = view.state.containers.get(name) else { return };
     claim(table, name, &spec.template);
-    // A port leads to a lone container from the moment it is started, so that it is there once the container is said to run; but not to one
-    // that is to say itself when it is ready.
+    // Route to a standalone container as soon as it is started, so that its ports work by the time it is reported as running. A
+    // container with a readiness probe gets traffic only once it is ready.
     let has_readiness_probe = spec.template.containers.iter().any(|container| container.probes.readiness.is_some());
     let is_starting = !has_readiness_probe
         && spec.power == Power::On
@@ -125,7 +126,7 @@ fn add_targets(table: &mut RouteTable<'_>, owner: &Name, template: &PodTemplate,
     }
 }
 
-/// The table as an assignment carries it.
+/// Converts the table into the list of routes for an assignment.
 pub(crate) fn finish(table: RouteTable<'_>) -> Vec<Route> {
     let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim<'_>)| Route {
         port: ports.first,

@@ -1,4 +1,5 @@
-//! Services: what instances offer to others, and whether others are led there.
+//! Derives the service discovery entries of containers and jobs: the services and checks that each instance offers, and their
+//! health.
 
 use crate::{
     network::dns_names::address,
@@ -15,33 +16,33 @@ use api::{
 };
 use std::net::Ipv4Addr;
 
-/// What one instance offers.
+/// The services and checks that one instance offers.
 pub struct Offering<'a> {
-    /// Whose name it goes by: `c1`, `web/3`; a job's while it has no instance.
+    /// The instance's name, such as `c1` or `web/3`. For a job without instances it is the job's name.
     pub container: String,
-    /// Its server, once it has one.
+    /// The instance's server, once it is placed.
     pub server: Option<&'a Name>,
-    /// What there is.
+    /// The services and checks that the spec declares.
     pub offers: &'a Offers,
-    /// Others may know of it, since its program runs.
+    /// The address and health of the instance, once it has started. Without them the instance is not discoverable.
     pub running: Option<RunningOffer<'a>>,
 }
 
-/// An instance whose program runs.
+/// The address and health of a running instance that offers services.
 pub struct RunningOffer<'a> {
     /// The id of the instance. Its replacement has another id, but the same name.
     pub instance: InstanceId,
-    /// Where it is reached.
+    /// The address at which the instance is reached.
     pub address: Ipv4Addr,
-    /// How its health checks see it.
+    /// The result of the instance's own health check.
     pub health: CheckState,
-    /// Whether others are led to it: the worst of what its checks say.
+    /// The worst result of the health check and all service checks. It decides whether the instance gets traffic.
     pub state: CheckState,
-    /// What is said of it.
+    /// The agent's latest report about the instance.
     pub report: &'a InstanceReport,
 }
 
-/// Everybody who offers something, also while they do not run.
+/// Returns an offering for every instance that declares services or checks, including those that are not running.
 pub fn offerings(state: &ClusterState) -> Vec<Offering<'_>> {
     let view = ClusterView::new(state, Timestamp::default());
     let mut all = Vec::new();
@@ -81,12 +82,12 @@ fn running_offer<'a>(
     Some(RunningOffer { instance, address, health, state, report })
 }
 
-/// How a check of an instance went. One whose result nobody has heard of yet has not passed.
+/// Returns the state of one of an instance's checks. A check without a reported result is critical.
 pub fn check_state(report: &InstanceReport, check: &Name) -> CheckState {
     report.checks.get(check).map_or(CheckState::Critical, |check| check.state)
 }
 
-/// The same in lines for people: services first, then checks, each by name.
+/// Lists all services and checks for display: services first, then checks, each sorted by name.
 pub fn services(state: &ClusterState) -> Vec<ServiceView> {
     let mut all: Vec<ServiceView> = offerings(state).iter().flat_map(service_views).collect();
     all.sort_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));

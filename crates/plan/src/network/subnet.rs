@@ -1,13 +1,13 @@
-//! Subnets: which part of the cluster's range a joining server gets.
+//! Allocates a subnet of the cluster's address range to each joining server.
 
 use api::{ClusterState, Error, Result};
 use ipnet::Ipv4Net;
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
-/// The subnet of the next server: the lowest free one but the range's very first, which is taken only when no other is
-/// left, so that server 1 of `10.0.0.0/16` has `10.0.1.0/24`.
+/// Returns the subnet for the next server: the lowest free one. The range's very first subnet is used only when no other is left,
+/// so that server 1 of `10.0.0.0/16` gets `10.0.1.0/24`.
 ///
-/// Fails with `Conflict` when every one belongs to a server, and with `Failed` before the cluster is started.
+/// Fails with `Conflict` when all subnets are in use, and with `Failed` before the cluster is started.
 pub fn next_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
     let (range, prefix) = (cluster.range, cluster.server_prefix);
@@ -25,7 +25,8 @@ pub fn next_subnet(state: &ClusterState) -> Result<Ipv4Net> {
     })
 }
 
-/// Taken subnets never overlap each other, so the last that begins before our end is the only one that can reach into ours.
+/// Whether `subnet` overlaps none of the `taken` subnets. Those never overlap each other, so only the last one that starts before
+/// the end of `subnet` has to be checked.
 fn is_free(taken: &BTreeMap<Ipv4Addr, Ipv4Addr>, subnet: &Ipv4Net) -> bool {
     taken.range(..=subnet.broadcast()).next_back().is_none_or(|(_, end)| *end < subnet.network())
 }

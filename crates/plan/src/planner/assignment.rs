@@ -1,4 +1,4 @@
-//! Assignments: the plan cut into one full set per server.
+//! Splits the plan into assignments. An assignment is the complete desired state of one server.
 
 use crate::{
     network::{mesh, routes},
@@ -22,9 +22,10 @@ use std::{
     sync::Arc,
 };
 
-/// All that one server must be, with generation 0: its session numbers it. None while the server or the cluster is not recorded.
+/// Builds the assignment of one server. Its generation is 0; the agent's session sets the real number. Returns `None` if the
+/// server or the cluster is not in the store yet.
 ///
-/// To cut for many servers at once, [`assignments`] looks at the plan only once.
+/// For many servers use [`assignments`], which scans the plan only once.
 pub fn assignment(state: &ClusterState, server: &Name, names: &Arc<NameTable>) -> Option<Assignment> {
     let view = ClusterView::new(state, Timestamp::default());
     let spec = state.servers.get(server)?;
@@ -38,7 +39,7 @@ pub fn assignment(state: &ClusterState, server: &Name, names: &Arc<NameTable>) -
     Some(parts.finish(state, ServerContext { server: spec, network: network_assignment(&view, cluster, spec), names, routes }))
 }
 
-/// The assignments of all servers, each as [`assignment`] would cut it.
+/// Builds the assignments of all servers. Each equals the result of [`assignment`] for that server.
 pub fn assignments(state: &ClusterState, names: &Arc<NameTable>) -> BTreeMap<Name, Assignment> {
     let Some(cluster) = state.cluster.as_ref() else { return BTreeMap::new() };
     let view = ClusterView::new(state, Timestamp::default());
@@ -59,8 +60,8 @@ pub fn assignments(state: &ClusterState, names: &Arc<NameTable>) -> BTreeMap<Nam
     cut.collect()
 }
 
-/// Is enough known that names and routes may be cut? While a server has not been heard of since the control plane
-/// started, its instances would be missing from them, and an agent told so would cut connections that work.
+/// Whether the control plane has enough reports to build DNS names and routes. If a server has not reported since the control
+/// plane started, its instances would be missing from both, and agents would close working connections to them.
 pub fn has_all_reports(state: &ClusterState) -> bool {
     state.servers.keys().all(|server| match state.liveness(server) {
         Liveness::Lost | Liveness::AgentAway => true,
@@ -69,7 +70,8 @@ pub fn has_all_reports(state: &ClusterState) -> bool {
     })
 }
 
-/// Routes of the servers that have lone containers or forwarded ports: all others share the jobs'.
+/// Returns the routes of each server that has standalone containers or forwarded ports. All other servers share one table with
+/// only the jobs' routes.
 fn all_routes<'a>(view: &ClusterView<'a>) -> HashMap<&'a Name, Arc<Vec<Route>>> {
     let forwarding = view.state.servers.keys().filter(|server| view.state.forwards.values().any(|own| own.is_on(server)));
     let mut lone: HashMap<&Name, Vec<(&Name, &Placement)>> = forwarding.map(|server| (server, Vec::new())).collect();
@@ -88,7 +90,7 @@ fn all_routes<'a>(view: &ClusterView<'a>) -> HashMap<&'a Name, Arc<Vec<Route>>> 
     lone.into_iter().map(|(server, containers)| (server, with_lone(server, containers))).collect()
 }
 
-/// A placed pod with what the agent has to know of it.
+/// A placed pod, with the details that its agent needs.
 struct Pod<'a> {
     owner: Owner<'a>,
     placement: &'a Placement,
@@ -99,8 +101,8 @@ struct Pod<'a> {
     checks: &'a BTreeMap<Name, HealthCheck>,
 }
 
-/// Every pod that shall exist. One to be stopped is left out, for what is absent is stopped and removed; so is one whose
-/// template is gone with its job.
+/// Returns every pod that should exist. Pods that should stop are omitted, because an agent stops and removes any pod that is
+/// missing from its assignment. Pods whose template was deleted with their job are omitted too.
 fn pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     let planned = workloads(state).flat_map(move |workload| {
         let shall_exist = workload
@@ -126,7 +128,7 @@ fn pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     planned.chain(parked_pods(state))
 }
 
-/// The source of a move stays on its server, stopped, until the target runs.
+/// Returns the source pods of moves in progress. Each stays on its old server, stopped, until the target is running.
 fn parked_pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     state.transfers.values().filter(|transfer| transfer.view.state == TransferState::Starting).filter_map(|transfer| {
         let (spec, placement) = (&transfer.source, transfer.parked.as_ref()?);
@@ -143,7 +145,7 @@ fn parked_pods(state: &ClusterState) -> impl Iterator<Item = Pod<'_>> {
     })
 }
 
-/// Digests of the templates met so far, by where they lie: a thousand instances share one.
+/// A cache of template digests, keyed by the template's memory address. Thousands of instances can share one template.
 #[derive(Default)]
 struct DigestCache(HashMap<*const PodTemplate, String>);
 
@@ -153,7 +155,7 @@ impl DigestCache {
     }
 }
 
-/// What a server is told beside its pods.
+/// The parts of a server's assignment other than its pods.
 struct ServerContext<'a> {
     server: &'a ServerSpec,
     network: NetworkAssignment,
@@ -161,7 +163,7 @@ struct ServerContext<'a> {
     routes: Arc<Vec<Route>>,
 }
 
-/// The pods of one assignment as they are gathered.
+/// Collects the pods and templates of one assignment.
 #[derive(Default)]
 struct AssignmentBuilder {
     pods: BTreeMap<InstanceId, PodAssignment>,

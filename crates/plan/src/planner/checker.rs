@@ -1,4 +1,4 @@
-//! The checker: reads a finished plan with other eyes. It shares no code with the planner, so that one mistake is not made twice.
+//! Verifies a finished plan independently. It shares no code with the planner, so that a bug there is not repeated here.
 
 use api::{
     ClusterState, InstanceId, Name,
@@ -12,10 +12,10 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Everything wrong with the plan, a sentence each; nothing when it is sound.
+/// Returns one message for each violation in the plan, or nothing if the plan is valid.
 ///
-/// It is meant for the result of [`crate::propose`]: before that, a server just lost or a label just taken away is no fault
-/// of the plan's.
+/// Call it after the result of [`crate::propose`] has been applied. Before that, a server that was just lost or a label that was
+/// just removed would be reported as a violation.
 pub fn check(state: &ClusterState) -> Vec<String> {
     let mut out = Vec::new();
     check_uniqueness(state, &mut out);
@@ -93,7 +93,7 @@ fn reserved_by(template: &PodTemplate) -> (u64, u64) {
     sum
 }
 
-/// Memory and processor time reserved on each server.
+/// The memory (bytes) and CPU (millicores) reserved on each server.
 type Reservations<'a> = HashMap<&'a str, (u64, u64)>;
 
 fn reservations(state: &ClusterState) -> Reservations<'_> {
@@ -101,8 +101,8 @@ fn reservations(state: &ClusterState) -> Reservations<'_> {
     for (job, plan) in &state.job_plans {
         let Some(spec) = state.jobs.get(job) else { continue };
         let mut known: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
-        // Of an instance older than its job, whose name was used before, nobody knows what it reserved. An instance that has done its work
-        // reserves nothing.
+        // The reservation of an instance left over from an earlier job of the same name is unknown. A completed instance reserves
+        // nothing.
         let done = |one: &Placement| plan.completed.iter().any(|done| (done.slot, done.revision) == (one.slot, one.revision));
         let needs = |one: &&Placement| one.belongs_to(spec.created) && !done(one);
         for one in plan.placements.iter().filter(needs) {
@@ -182,7 +182,7 @@ fn check_slot(state: &ClusterState, spec: &JobSpec, slot: u32, ones: &[&Placemen
     out
 }
 
-/// On a server that is there and keeps what it has.
+/// Whether the instance's server is alive and not draining.
 fn is_on_stable_server(state: &ClusterState, one: &Placement) -> bool {
     let server = state.servers.get(&one.server);
     state.liveness.get(&one.server) == Some(&Liveness::Alive) && server.is_some_and(|server| !server.draining)
@@ -205,7 +205,7 @@ fn check_placement_rules(spec: &JobSpec, one: &Placement, server: &ServerSpec, o
     }
 }
 
-/// More than `per_server` slots on one server. An old instance beside its replacement is the same slot.
+/// Reports servers with more than `per_server` slots of the job. An old instance and its replacement count as one slot.
 fn check_per_server_limit(spec: &JobSpec, slots: &BTreeMap<u32, Vec<&Placement>>, out: &mut Vec<String>) {
     let Some(most) = spec.placement.per_server else { return };
     let mut on: BTreeMap<&Name, BTreeSet<u32>> = BTreeMap::new();
@@ -219,7 +219,7 @@ fn check_per_server_limit(spec: &JobSpec, slots: &BTreeMap<u32, Vec<&Placement>>
     }
 }
 
-/// Whoever must not share a server with whom.
+/// Reports workloads that share a server despite an `avoid` rule.
 fn check_anti_affinity(state: &ClusterState, out: &mut Vec<String>) {
     let mut on: HashMap<&str, BTreeSet<&Name>> = HashMap::new();
     let rules = || {
@@ -241,8 +241,8 @@ fn check_anti_affinity(state: &ClusterState, out: &mut Vec<String>) {
     }
 }
 
-/// Jobs of one group on two servers, though the one that most of it is on has room for the others. Only a group at rest is
-/// looked at: while one is moved or upgraded, it stands on two.
+/// Reports groups that are split across servers although the server with most of the group has capacity for the rest. Groups that
+/// are being moved or upgraded are skipped, because they are split temporarily.
 fn check_groups(state: &ClusterState, sums: &Reservations<'_>, out: &mut Vec<String>) {
     let mut members: BTreeMap<&Name, Vec<(&JobSpec, &Placement)>> = BTreeMap::new();
     let mut busy: BTreeSet<&Name> = BTreeSet::new();
@@ -267,12 +267,12 @@ fn check_group(state: &ClusterState, sums: &Reservations<'_>, group: &Name, memb
     let on = |server: &Name| members.iter().filter(|(_, one)| one.server == *server).count();
     let Some(most) = members.iter().map(|(_, one)| on(&one.server)).max() else { return out };
     let mains: BTreeSet<&Name> = members.iter().map(|(_, one)| &one.server).filter(|server| on(server) == most).collect();
-    // Between two halves, either may be the one to go to, and that one may be full.
+    // If two servers tie, the planner may have chosen either one, and that one may be full.
     let [main] = Vec::from_iter(mains)[..] else { return out };
     let (held, used) = sums.get(main.as_str()).copied().unwrap_or_default();
     let Some(facts) = state.servers.get(main).map(|server| &server.facts) else { return out };
     for (spec, one) in members.iter().filter(|(spec, one)| one.server != *main && !is_excluded(state, spec, main)) {
-        // Whichever revision it would be made anew in.
+        // Use the larger reservation, because the instance could be recreated with either revision.
         let (now, next) = (template(spec, one.revision).map_or((0, 0), reserved_by), reserved_by(&spec.template));
         let (memory, cpu) = (now.0.max(next.0), now.1.max(next.1));
         if held + memory <= facts.memory.0 && used + cpu <= u64::from(facts.cpu.0) {
@@ -285,7 +285,7 @@ fn check_group(state: &ClusterState, sums: &Reservations<'_>, group: &Name, memb
     out
 }
 
-/// Do other rules of the job keep it from a server?
+/// Whether the job's other placement rules may keep it off this server.
 fn is_excluded(state: &ClusterState, spec: &JobSpec, server: &Name) -> bool {
     let stranger = |(name, one): (&Name, &Placement)| {
         let shuns = state.jobs.get(name).is_some_and(|other| other.placement.avoid.contains(&spec.name));
@@ -299,7 +299,7 @@ fn is_excluded(state: &ClusterState, spec: &JobSpec, server: &Name) -> bool {
     data || unasked || unfit || rules.per_server.is_some() || all_placements(state).any(stranger)
 }
 
-/// Two lone containers with one port of one server.
+/// Reports standalone containers that publish the same port on the same server.
 fn check_ports(state: &ClusterState, out: &mut Vec<String>) {
     let mut taken: HashMap<(&str, u16, api::spec::Protocol), &Name> = HashMap::new();
     for (name, plan) in &state.container_plans {

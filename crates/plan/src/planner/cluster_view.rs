@@ -1,4 +1,5 @@
-//! The snapshot as one look sees it: servers by number with their reports, found by name in constant time.
+//! An indexed view of the cluster state for one planning pass: servers in number order with their reports, and constant-time
+//! lookup by name.
 
 use crate::workload::template::template_of;
 use api::{
@@ -10,50 +11,50 @@ use api::{
 };
 use std::collections::{HashMap, HashSet};
 
-/// An instance that its server has not named this long after it was placed was never begun there. Before that, the
-/// assignment that names it may still be under way.
+/// How long after placement an instance may be missing from its server's report, because the assignment may still be in transit.
+/// After that, the instance is assumed never to have started there.
 pub(crate) const REPORT_GRACE: Span = Span::seconds(1);
 
-/// A snapshot prepared for many questions.
+/// The cluster state at one point in time, indexed for repeated lookups of servers and instances.
 pub(crate) struct ClusterView<'a> {
     pub state: &'a ClusterState,
     pub now: Timestamp,
-    /// In order of their numbers.
+    /// All servers, ordered by server number.
     pub servers: Vec<ServerView<'a>>,
     by_name: HashMap<&'a str, usize>,
-    /// Instances whose work is done when their program ends well.
+    /// The instances that run to completion: they are done when their process exits with code 0.
     run_to_completion: HashSet<InstanceId>,
 }
 
-/// A server, and what is known of it.
+/// A server with its liveness and its latest report.
 pub(crate) struct ServerView<'a> {
     pub spec: &'a ServerSpec,
     pub liveness: Liveness,
     pub report: Option<&'a Report>,
 }
 
-/// How an instance looks from here.
+/// The state of an instance, derived from its server's liveness and latest report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ObservedState {
-    /// Its server is no longer in the cluster.
+    /// The instance's server is no longer in the cluster.
     NoServer,
-    /// Its server is lost.
+    /// The instance's server is lost.
     Lost,
-    /// It answers, or did when its silent server was last heard of.
+    /// The instance is ready, or was ready in the last report of a server that has stopped reporting.
     Serving,
-    /// On its way, held still, or on a server that says nothing at the moment.
+    /// The instance is starting or frozen, or its server is not reporting at the moment.
     Pending,
-    /// Runs, and its checks fail.
+    /// The instance is running, but its health checks fail.
     Unhealthy,
-    /// Its program ended or could not be started.
+    /// The instance's process exited or could not be started.
     Ended,
-    /// Its program ended well, and is not started again.
+    /// The instance's process exited successfully and will not be restarted.
     Completed,
-    /// Its server is there and does not know of it.
+    /// The instance's server is alive but does not report the instance.
     Absent,
 }
 
-/// Every server with what is known of it. The three maps are in the same order, so they are gone through side by side.
+/// Joins every server with its liveness and report. The three maps are sorted by the same key, so one merge pass is enough.
 fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
     let mut liveness = state.liveness.iter().peekable();
     let mut reports = state.reports.iter().peekable();
@@ -68,8 +69,8 @@ fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
     servers
 }
 
-/// Instances of jobs that run to completion, which `on-failure` says. A job made of a container has that container's policy, mostly `no`, and
-/// is to go on all the same.
+/// Returns the instances of jobs that run to completion, which are those with the restart policy `on-failure`. The policy `no`
+/// does not count: a job created from a container usually inherits it, and must still keep running.
 fn run_to_completion_instances(state: &ClusterState) -> HashSet<InstanceId> {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
     let may_end = |spec: &JobSpec| ends(&spec.template) || spec.history.iter().any(|past| ends(&past.template));
@@ -89,32 +90,31 @@ impl<'a> ClusterView<'a> {
         Self { state, now, servers, by_name, run_to_completion: run_to_completion_instances(state) }
     }
 
-    /// Where a server stands in `servers`.
+    /// Returns a server's position in `servers`.
     pub fn index(&self, name: &Name) -> Option<usize> {
         self.by_name.get(name.as_str()).copied()
     }
 
-    /// Is this server there, and answers?
+    /// Whether the server is in the cluster and alive.
     pub fn is_up(&self, name: &Name) -> bool {
         self.server(name).is_some_and(|server| server.liveness == Liveness::Alive)
     }
 
-    /// A server by name.
     pub fn server(&self, name: &Name) -> Option<&ServerView<'a>> {
         self.index(name).map(|index| &self.servers[index])
     }
 
-    /// The positions of those of these servers that are in the cluster.
+    /// Returns the positions of the named servers, skipping any that are not in the cluster.
     pub fn indexes(&self, names: &[Name]) -> Vec<usize> {
         names.iter().filter_map(|name| self.index(name)).collect()
     }
 
-    /// What its server says about an instance.
+    /// Returns the instance's entry in its server's latest report.
     pub fn report(&self, placement: &Placement) -> Option<&'a InstanceReport> {
         self.server(&placement.server)?.report?.instances.get(&placement.id)
     }
 
-    /// How an instance looks.
+    /// Derives an instance's state from its server's liveness and latest report.
     pub fn observe(&self, placement: &Placement) -> ObservedState {
         let Some(server) = self.server(&placement.server) else { return ObservedState::NoServer };
         let report = server.report.and_then(|report| report.instances.get(&placement.id));
@@ -139,24 +139,26 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// What an instance that is no longer wanted becomes. None: it is gone already, and its address is free.
+    /// Returns the next desired state (drain or stop) for an instance that is no longer needed. Returns `None` if it is already
+    /// gone and its address is free.
     pub fn retire(&self, placement: &Placement) -> Option<Wanted> {
         if self.is_gone(placement, Wanted::Stop) {
             return None;
         }
-        // One that never ran has no connections to wait for.
+        // An instance that never ran has no connections to drain.
         let runs = self.report(placement).is_some_and(|report| matches!(report.phase, Phase::Running | Phase::Stopping));
         let held = self.server(&placement.server).is_some_and(|server| server.liveness != Liveness::Alive);
         let next = if runs || held { Wanted::Drain } else { Wanted::Stop };
         Some(next.max(placement.wanted))
     }
 
-    /// Whether its server may not have been told of it yet. It was, if it has named it.
+    /// Whether the instance's assignment may not have reached its server yet. It has arrived if the server has ever reported the
+    /// instance.
     pub fn may_be_in_transit(&self, placement: &Placement) -> bool {
         self.now.since(placement.placed) < REPORT_GRACE && !self.state.departed.contains(&placement.id)
     }
 
-    /// Would an instance with this order be gone? Then its placement is dropped.
+    /// Whether the instance would count as gone if its desired state were `wanted`. The placement of such an instance is removed.
     pub fn is_gone(&self, placement: &Placement, wanted: Wanted) -> bool {
         match self.observe(placement) {
             ObservedState::NoServer => true,

@@ -1,4 +1,4 @@
-//! What one look came to, as a value: which plans change, and how.
+//! The result of one planning pass: which plans change, and how.
 
 use api::{
     ClusterState, Name, Span,
@@ -7,42 +7,42 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Everything the planner wants written, from one look. Empty when nothing has to change.
+/// All changes that one planning pass wants written to the store. It is empty when nothing has to change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proposal {
-    /// New plans of jobs. None: delete the plan, because the job is gone and so are its instances.
+    /// The new plans of jobs. `None` deletes the plan, because the job and all its instances are gone.
     pub jobs: Vec<(Name, Option<JobPlan>)>,
-    /// New plans of lone containers. None: delete the plan.
+    /// The new plans of standalone containers. `None` deletes the plan.
     pub containers: Vec<(Name, Option<ContainerPlan>)>,
-    /// `run --rm` containers whose program ended: their specs go too.
+    /// The `run --rm` containers whose process has exited. Their specs are deleted too.
     pub remove_containers: Vec<Name>,
-    /// The next free instance id, once this is written.
+    /// The next free instance id after this proposal is written.
     pub next_instance: u64,
-    /// What happens, for people.
+    /// Messages for the event log that describe the changes.
     pub notes: Vec<Note>,
-    /// Time after which something may be due though nothing was reported: a deadline, a back-off, an interval.
+    /// The delay after which the planner must run again even without a new report, because a deadline, back-off or interval ends.
     pub requeue_after: Option<Span>,
 }
 
-/// One line for the events.
+/// One message for the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// To what kind of thing.
+    /// The kind of object that the message is about.
     pub kind: ObjectKind,
-    /// To which one.
+    /// The name of the object that the message is about.
     pub name: String,
-    /// What, in words: `web/2 → s1, web/5 → s3: s2 lost`.
+    /// The text of the event, such as `web/2 → s1, web/5 → s3: s2 lost`.
     pub message: String,
 }
 
 impl Proposal {
-    /// Nothing has to be written.
+    /// Whether the proposal changes nothing, and so need not be written.
     pub fn is_empty(&self) -> bool {
         self.jobs.is_empty() && self.containers.is_empty() && self.remove_containers.is_empty()
     }
 }
 
-/// The snapshot as it will be once the proposal is written: for tests, the checker and dry runs.
+/// Returns the cluster state as it will be after the proposal is written. Tests, the plan checker and dry runs use this.
 pub fn apply(state: &ClusterState, proposal: &Proposal) -> ClusterState {
     let mut next = state.clone();
     for (name, plan) in &proposal.jobs {

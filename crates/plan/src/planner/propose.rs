@@ -1,4 +1,5 @@
-//! One look at everything: what is given back is settled first, then places are found, then what waits is explained.
+//! The planner's entry point. One planning pass first releases capacity, then places instances, and finally explains why the
+//! remaining ones are waiting.
 
 use crate::{
     network::lease,
@@ -21,10 +22,10 @@ use api::{
 };
 use std::{cmp::Reverse, collections::HashMap};
 
-/// Decides everything there is to decide now.
+/// Runs one planning pass over the whole cluster, and returns the changes to the plans.
 ///
-/// `seed` breaks ties between servers that are equally good; 0 prefers the lowest number, so that the same cluster always
-/// comes out the same.
+/// `seed` breaks ties between equally good servers. A seed of 0 prefers the lowest server number, so that the same cluster always
+/// gets the same plan.
 pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
     let view = ClusterView::new(state, now);
     let mut groups = Groups::from_view(&view);
@@ -44,12 +45,12 @@ pub fn propose(state: &ClusterState, now: Timestamp, seed: u64) -> Proposal {
     proposal
 }
 
-/// The plans that change, or may.
+/// The working copies of the plans that may change in this planning pass.
 #[derive(Default)]
 pub(crate) struct Drafts<'a> {
     jobs: Vec<Draft<'a>>,
     containers: Vec<container::Draft<'a>>,
-    /// Plans whose job is gone.
+    /// The remaining plans of deleted jobs.
     orphans: Vec<(&'a Name, JobPlan)>,
 }
 
@@ -61,7 +62,7 @@ impl<'a> Drafts<'a> {
             Draft::prepare(view, groups, spec, plan)
         });
         let mut jobs: Vec<Draft<'a>> = jobs.collect();
-        // The largest first: what is small finds room in what is left.
+        // Place the largest jobs first, because small ones can still fit into the remaining capacity.
         jobs.sort_by_key(|draft| (Reverse(draft.spec.template.memory()), Reverse(draft.spec.template.cpu())));
         let wanted = state.containers.iter().map(|(name, spec)| (name, Some(spec.as_ref())));
         let removed = state.container_plans.keys().filter(|name| !state.containers.contains_key(*name));
@@ -84,7 +85,7 @@ impl<'a> Drafts<'a> {
             draft.place(view, fleet);
         }
         for draft in &mut self.jobs {
-            // An upgrade fails once at most: going back is not an upgrade.
+            // One retry is enough: an upgrade fails at most once, because its rollback is not an upgrade.
             if job::place(draft, view, fleet, groups) {
                 draft.reconcile(view, groups);
                 job::place(draft, view, fleet, groups);
@@ -117,15 +118,15 @@ impl<'a> Drafts<'a> {
     }
 }
 
-/// What remains of the plan of a job that is gone. Its template is gone too, so its instances cannot be described to a
-/// server any more, not even for draining: they are stopped.
+/// Returns what remains of the plan of a deleted job. Its instances are stopped without draining, because their template is gone
+/// and they can no longer be included in an assignment.
 fn deleted_job_plan(view: &ClusterView<'_>, plan: &JobPlan) -> JobPlan {
     let stopped = plan.placements.iter().map(|placement| Placement { wanted: Wanted::Stop, ..placement.clone() });
     let placements = stopped.filter(|placement| !view.is_gone(placement, Wanted::Stop)).collect();
     JobPlan { placements, ..JobPlan::default() }
 }
 
-/// The proposal as it is put together.
+/// Collects the finished drafts into a proposal.
 struct ProposalBuilder<'l, 'a> {
     view: &'l ClusterView<'a>,
     proposal: Proposal,
@@ -181,7 +182,7 @@ impl ProposalBuilder<'_, '_> {
     }
 }
 
-/// How often a server is looked at while everything that waits is placed, and how many instances are.
+/// Places everything that is waiting, and returns the number of server visits that this took and the number of instances placed.
 #[cfg(test)]
 pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64) {
     let view = ClusterView::new(state, now);
@@ -192,7 +193,7 @@ pub(crate) fn placement_cost(state: &ClusterState, now: Timestamp) -> (u64, u64)
     (fleet.visits(), fleet.next_instance() - state.next_instance.max(1))
 }
 
-/// The fleet with everything on it that the drafts have not given back.
+/// Builds the fleet's capacity model, reserving resources for every placement that the drafts have not released.
 pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, drafts: &Drafts<'_>, seed: u64) -> Fleet<'a> {
     let state = view.state;
     let mut fleet = Fleet::new(view, seed);
@@ -206,7 +207,8 @@ pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, drafts: &Drafts<'_>, seed:
             let room = rooms.entry(placement.revision).or_insert_with(|| {
                 template_of(spec, placement.revision).map_or(Resources::default(), |template| Resources::reserved_by(template))
             });
-            // What the instances of a predecessor reserved is gone with its template, and who has done its work needs nothing.
+            // Two kinds of instance reserve nothing: those of a deleted job with the same name, whose template is gone, and those
+            // that have completed.
             let done = plan.is_some_and(|plan| is_completed(plan, placement.slot, placement.revision));
             let needs = placement.belongs_to(spec.created) && !done;
             let resources = if needs { *room } else { Resources::default() };
@@ -223,9 +225,9 @@ pub(crate) fn build_fleet<'a>(view: &ClusterView<'a>, drafts: &Drafts<'_>, seed:
     fleet
 }
 
-/// What an instance takes of its server.
+/// The resources that an existing instance reserves on its server.
 struct Reservation<'a> {
-    /// Whose it is.
+    /// The job or container that the instance belongs to.
     name: &'a Name,
     placement: &'a Placement,
     resources: Resources,
@@ -238,7 +240,8 @@ fn reserve(view: &ClusterView<'_>, fleet: &mut Fleet<'_>, Reservation { name, pl
     }
 }
 
-/// An instance that a transfer has taken out of the plan keeps its address, room and ports, so that a move can be undone.
+/// Reserves the address, resources and ports of each instance that a transfer has taken out of the plan, so that the move can be
+/// undone.
 fn reserve_parked(view: &ClusterView<'_>, fleet: &mut Fleet<'_>) {
     for transfer in view.state.transfers.values() {
         let Some(placement) = &transfer.parked else { continue };

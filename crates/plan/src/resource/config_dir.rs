@@ -1,4 +1,5 @@
-//! The folder that each managed service is given: its configuration, its secrets, and one script that drives its program.
+//! Builds the directory that is mounted into each managed service's container: its configuration, its secrets, and the script
+//! that controls its program.
 
 use super::{Expansion, main_name};
 use api::{
@@ -11,10 +12,10 @@ use api::{
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// The group `nogroup`, which worker processes run as.
+/// The id of the group `nogroup`, which worker processes run as.
 const WORKER_GID: u32 = 65_534;
 
-/// Files of one container.
+/// The files in the configuration directory of one managed service container.
 pub struct ConfigDir(Vec<File>);
 
 struct File {
@@ -24,12 +25,12 @@ struct File {
 }
 
 impl ConfigDir {
-    /// A folder with this script.
+    /// Creates a directory that contains only the given control script.
     pub fn new(script: &str) -> Self {
         Self(vec![File { name: SCRIPT.to_owned(), text: ProjectedText::Plain(script.into()), mode: 0o555 }])
     }
 
-    /// Adds a file that everybody in the container can read.
+    /// Adds a file that every user in the container can read.
     pub fn add_text(&mut self, name: &str, text: impl Into<Arc<str>>) {
         self.0.push(File { name: name.to_owned(), text: ProjectedText::Plain(text.into()), mode: 0o444 });
     }
@@ -52,18 +53,19 @@ impl ConfigDir {
         }));
     }
 
-    /// Adds `<name>.crt` and `<name>.crt.key`, which is where HAProxy looks for the key.
+    /// Adds a certificate as `<name>.crt` and its key as `<name>.crt.key`, where HAProxy expects to find it.
     pub fn add_certificate(&mut self, name: &str, tls: &Tls) {
         self.add_text(&format!("{name}.crt"), Arc::clone(&tls.certificate));
         self.add_secret(&format!("{name}.crt.key"), &tls.key);
     }
 
-    /// Every file by name.
+    /// Returns the name and content of every file.
     pub fn contents(&self) -> Vec<(String, ProjectedText)> {
         self.0.iter().map(|file| (file.name.clone(), file.text.clone())).collect()
     }
 
-    /// The container that the script starts and tells of changes. The texts go into the expansion, under a container's or record's name.
+    /// Returns the template of a container that runs the control script to start, and again to apply each change of these files.
+    /// The file contents are added to the expansion `into`, keyed by `name`, which is a container's or resource's name.
     pub fn into_container(self, name: &Name, image: &ImageRef, into: &mut Expansion) -> ContainerTemplate {
         let given = |File { name: file, text, mode }| {
             let key = format!("folder/{name}/{file}");
@@ -89,12 +91,12 @@ impl ConfigDir {
     }
 }
 
-/// What a host name is served with now.
+/// The current HTTPS state of a host name.
 #[derive(Clone, Copy, Default)]
 pub struct Https<'a> {
-    /// Its certificate.
+    /// The certificate to serve: the one issued through ACME, or else the one from the spec.
     pub tls: Option<&'a Tls>,
-    /// What HTTP-01 challenges are answered with.
+    /// The ACME account thumbprint with which HTTP-01 challenges are answered.
     pub thumbprint: Option<&'a str>,
 }
 
@@ -108,12 +110,12 @@ impl<'a> Https<'a> {
     }
 }
 
-/// The name of the file with the CA certificates of backends. Sites with the same CAs share it.
+/// Returns the name of the file that holds these backend CA certificates. Sites with the same CAs share the file.
 pub fn ca_file(certificates: &str) -> String {
     format!("ca-{}.crt", hex::encode(&Sha256::digest(certificates)[..16]))
 }
 
-/// What follows the host in a redirect to HTTPS: nothing, or the port at which 443 is published.
+/// Returns the `:PORT` suffix for redirects to HTTPS, or an empty string if port 443 is published as 443 or not at all.
 pub fn https_port_suffix(publish: &[api::spec::PublishedPort]) -> String {
     let port = publish.iter().filter(|port| port.container == 443).map(|port| port.host).min_by_key(|port| *port != 443);
     port.filter(|port| *port != 443).map(|port| format!(":{port}")).unwrap_or_default()

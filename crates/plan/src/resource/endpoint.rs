@@ -1,4 +1,4 @@
-//! An endpoint is a container that runs our own program, at an address that was asked for.
+//! Expands a service discovery endpoint into a container that runs `roost endpoint-serve` at the address that the user chose.
 
 use super::{Expansion, container_spec, main_name};
 use api::{
@@ -11,13 +11,13 @@ use api::{
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, ImageRef, Mount, PodTemplate, Probe, ProjectedFile, Restart, Source},
 };
 
-/// What it comes to: one container of its name.
+/// Expands an endpoint into a single container with the endpoint's name.
 pub fn expand(state: &ClusterState, record: &Record, spec: &Endpoint) -> Expansion {
     let socket = format!("{DISCOVERY_DIR}/{DISCOVERY_SOCKET}");
     let mut command = vec!["/roost".to_owned(), "endpoint-serve".to_owned(), "--upstream".to_owned(), socket];
-    // Whoever has an address of the cluster may have other names looked up.
+    // Clients with a cluster address may also use the endpoint to resolve names outside its domain.
     command.extend(state.cluster.iter().flat_map(|cluster| ["--clients".to_owned(), cluster.range.to_string()]));
-    // Clusters may have one name, but are not made in one millisecond.
+    // Two clusters may have the same name, so the creation time in milliseconds is added to identify this one.
     let outside = spec.consul.as_deref().and_then(consul_agent_address).zip(state.cluster.as_ref());
     command.extend(
         outside
@@ -45,7 +45,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Endpoint) -> Expansi
     Expansion { containers: vec![container], ..Expansion::default() }
 }
 
-/// The token and the certificates are files in the container, each with the flag that names it.
+/// Returns the files for the external Consul's token and certificates, each with the command-line flag that passes its path.
 fn credential_files(access: &ConsulAccess) -> impl Iterator<Item = (String, ProjectedFile)> {
     let ConsulAccess { token, authority, client, server_name: _ } = access.clone();
     let sources = [

@@ -1,4 +1,4 @@
-//! The ports that the programs of managed services listen at. A published port must lead to one of them.
+//! Checks that each published port of a managed service maps to a port that its program listens on.
 
 use api::{
     Error, Name, Result,
@@ -9,7 +9,8 @@ use api::{
     spec::{Protocol, PublishedPort},
 };
 
-/// What is published of a service, and the TCP ports of its program, the main one first. Port 443 counts before there is a certificate.
+/// Returns a managed service's published ports, and the TCP ports that its program listens on, the main one first. Port 443 is
+/// included even before there is a certificate.
 fn service_ports(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
     Some(match spec {
         Spec::Lb(lb) if lb.protocol == Traffic::Http => (&lb.publish, vec![lb.port, 443, STATISTICS_PORT]),
@@ -20,7 +21,8 @@ fn service_ports(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
     })
 }
 
-/// Refuses a newly published port that leads nowhere. One that was accepted earlier does not block other changes.
+/// Rejects a newly published port that the service's program does not listen on. A port that was accepted earlier does not block
+/// other changes.
 pub fn check(name: &Name, spec: &Spec, before: Option<&Spec>) -> Result<()> {
     let Some((published, open)) = service_ports(spec) else { return Ok(()) };
     let known = before.and_then(service_ports).map(|(published, _)| published).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! What nouns come to: containers, jobs, forwarded ports and texts of files. Computed from the snapshot whenever it says something else, and stored nowhere.
+//! Expands resources such as databases and load balancers into containers, jobs, forwarded ports and file contents. The result is
+//! recomputed whenever the relevant cluster state changes, and is never stored.
 
 pub(crate) mod config_dir;
 pub(crate) mod db;
@@ -18,22 +19,23 @@ use imbl::OrdMap;
 use proxy::backends::{Member, Resolver};
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// What one record comes to.
+/// The containers, jobs and files that one resource record expands to.
 #[derive(Default)]
 pub struct Expansion {
-    /// Containers, each with a name that is nobody else's. They keep their places and their files as all do, as long as they are here.
+    /// The resource's containers, each with a unique name. Like any other container, each keeps its placement and files for as
+    /// long as it is listed here.
     pub containers: Vec<ContainerSpec>,
-    /// Jobs, for what may move between servers.
+    /// The resource's jobs, used for workloads that may move between servers.
     pub jobs: Vec<JobSpec>,
     /// A port that the kernel forwards.
     pub forward: Option<Forward>,
-    /// Files, by name, that a running container of the record can check before they replace its own.
+    /// Configuration files, by name, that a running container of the resource can validate before they replace its current ones.
     pub checked: Vec<(String, ProjectedText)>,
-    /// Texts by what files call them: see [`api::spec::Source::Rendered`].
+    /// The rendered file contents, by the key that [`api::spec::Source::Rendered`] refers to.
     texts: Vec<(String, ProjectedText)>,
 }
 
-/// What a record comes to now.
+/// Expands one resource record against the current cluster state.
 pub fn expand_record(state: &ClusterState, record: &Record) -> Expansion {
     expand_with_resolver(&Resolver::new(state), record)
 }
@@ -57,7 +59,8 @@ fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     }
 }
 
-/// All that expansions take from plans and reports. While it, the records, the servers and the certificates stay, so do expansions.
+/// Everything that expansions read from plans and reports. Expansions do not change as long as this value, the records, the
+/// servers and the certificates stay the same.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ExpansionInputs {
     members: Vec<Vec<Member>>,
@@ -66,7 +69,7 @@ pub struct ExpansionInputs {
     checked_by_keepalived: Vec<Option<Ipv4Addr>>,
 }
 
-/// What expansions take from plans and reports now.
+/// Collects the current values that expansions read from plans and reports.
 pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
     let resolver = Resolver::new(state);
     ExpansionInputs {
@@ -77,7 +80,8 @@ pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
     }
 }
 
-/// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
+/// Validates a new or changed record against the cluster state, and fills in the values that the user did not specify. `before`
+/// is the record that it replaces.
 pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record>) -> Result<Record> {
     proxy::instances::check(state, &record, before)?;
     let before = before.map(|before| &before.spec);
@@ -99,12 +103,12 @@ pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record
     Ok(Record { spec, ..record })
 }
 
-/// What there is of a kind without anybody having made it.
+/// Returns the built-in resource of a kind, which exists without being created. Only the default network is built in.
 pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
     if kind == Kind::Network { network::default_network(state) } else { None }
 }
 
-/// Puts into a snapshot what its records come to, in the place of what they came to before.
+/// Expands all resource records into the cluster state, replacing the result of the previous expansion.
 pub fn expand(state: &mut ClusterState) {
     let seen = state.clone();
     let resolver = Resolver::new(&seen);
@@ -126,20 +130,20 @@ pub fn expand(state: &mut ClusterState) {
     }
 }
 
-/// An equal spec stays the same one in memory.
+/// Inserts a spec unless an equal one is stored, so that an unchanged spec keeps its `Arc` allocation.
 fn insert_if_changed<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, spec: T) {
     if all.get(&name).is_none_or(|known| **known != spec) {
         all.insert(name, Arc::new(spec));
     }
 }
 
-/// The name of one of a record's several containers.
+/// Returns `NAME-PART`, the name of one of a resource's containers. Fails if that is too long.
 fn part_name(name: &Name, part: impl std::fmt::Display) -> Result<Name> {
     let long = |_| api::Error::usage(format!("{name}-{part} is too long for a container: choose a shorter name than {name}"));
     Name::parse("container", &format!("{name}-{part}")).map_err(long)
 }
 
-/// The container of a record's own name, which is there as long as the record is.
+/// Returns the spec of a container that has the resource's name and creation time.
 fn container_spec(record: &Record, template: PodTemplate) -> ContainerSpec {
     ContainerSpec {
         name: record.name.clone(),
@@ -157,7 +161,7 @@ fn container_spec(record: &Record, template: PodTemplate) -> ContainerSpec {
     }
 }
 
-/// What the container of a pod of one is called.
+/// Returns the name of the only container in a single-container pod.
 fn main_name() -> Name {
     match Name::parse("container", "main") {
         Ok(name) => name,
@@ -165,10 +169,11 @@ fn main_name() -> Name {
     }
 }
 
-/// An encrypted text begins with a random nonce of so many digits.
+/// The length, in digits, of the random nonce at the start of an encrypted text.
 const NONCE_DIGITS: usize = 24;
 
-/// A key rotation keeps the nonce of a secret, so it reloads no service.
+/// Hashes a file's content to detect changes. For a secret only the nonce is hashed. Key rotation keeps the nonce, so it does not
+/// reload any service.
 fn content_version(text: &ProjectedText) -> u64 {
     match text {
         ProjectedText::Plain(text) => fingerprint(text.as_bytes()),
@@ -176,7 +181,7 @@ fn content_version(text: &ProjectedText) -> u64 {
     }
 }
 
-/// A number that another text hardly ever has: FNV-1a with 64 bits (RFC 9923).
+/// Hashes the bytes with 64-bit FNV-1a (RFC 9923).
 fn fingerprint(text: &[u8]) -> u64 {
     text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }

@@ -1,4 +1,5 @@
-//! The walk for `binpack`: the fullest server that still fits; when none in use does, the largest empty one.
+//! The server search for the `binpack` strategy. It picks the fullest server that still fits, or the largest empty server if no
+//! server in use fits.
 
 use super::{SchedulingContext, Slot, fit};
 use crate::schedule::fleet::{Key, cpu_bucket};
@@ -7,14 +8,15 @@ use std::{
     ops::Bound,
 };
 
-/// Where the walk stands.
+/// The state of a `binpack` search, which persists across the placements of one job.
 pub(crate) struct BinpackSearch {
     index: usize,
-    /// For each bucket of free processor time, the last server that need not be looked at again.
+    /// For each bucket of free CPU, the key up to which all servers have been ruled out.
     passed: HashMap<u8, Key>,
-    /// The same for the empty ones.
+    /// The key up to which all empty servers have been ruled out.
     passed_empty: Option<Key>,
-    /// Servers chosen in this search that may still have room: they only became fuller, so they come first.
+    /// The servers chosen earlier in this search that may still have capacity. They have only become fuller, so they are tried
+    /// first.
     chosen: Vec<usize>,
 }
 
@@ -23,7 +25,7 @@ impl BinpackSearch {
         Self { index, passed: HashMap::new(), passed_empty: None, chosen: Vec::new() }
     }
 
-    /// The best server, or none.
+    /// Returns the best server for the slot, or `None` if no server fits.
     pub fn next(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot) -> Option<usize> {
         self.among_chosen(view, slot).or_else(|| self.among_used(view, slot)).or_else(|| self.among_empty(view, slot))
     }
@@ -48,7 +50,8 @@ impl BinpackSearch {
                 self.passed.insert(*number, key);
             }
             best = walked.found.or(best);
-            // Without memory to go by, the least free processor time is the fullest.
+            // If the request reserves no memory, the fullest server is the one with the least free CPU, so the first matching
+            // bucket wins.
             if room.memory == 0 && best.is_some() {
                 break;
             }
@@ -63,7 +66,7 @@ impl BinpackSearch {
         walked.found.map(|key| view.fleet.at_rank(key.rank()))
     }
 
-    /// Says that an instance was put there.
+    /// Records that an instance was placed on this server.
     pub fn record_placement(&mut self, server: usize) {
         if !self.chosen.contains(&server) {
             self.chosen.push(server);
@@ -71,18 +74,18 @@ impl BinpackSearch {
     }
 }
 
-/// What one walk came to.
+/// The result of scanning one ordered range of servers.
 struct ScanResult {
     found: Option<Key>,
-    /// Everything up to here does not fit, now or later in this search.
+    /// The key up to which no server fits, now or later in this search.
     passed: Option<Key>,
 }
 
-/// A stretch of an order, the best server first.
+/// The part of an ordered set of servers that is to be scanned, best server first.
 struct ScanRange<'a> {
     members: &'a BTreeSet<Key>,
     from: Bound<Key>,
-    /// What was found elsewhere: nothing behind it is better.
+    /// The best server found in other ranges. The scan stops there, because no later server is better.
     best: Option<Key>,
 }
 

@@ -1,4 +1,5 @@
-//! Why nothing fits, in words and with counts. Looks at every server, so only when nothing was found.
+//! Explains why an instance fits on no server, with the number of servers for each reason. This scans every server, so it runs
+//! only after a search has failed.
 
 use super::{
     SchedulingContext, Slot,
@@ -8,29 +9,30 @@ use crate::schedule::fleet::Unschedulable;
 use api::{Bytes, Cpu, spec::PortRange};
 use std::collections::BTreeSet;
 
-/// So many who have one port on different servers are named.
+/// The maximum number of owners that a message about a port conflict lists.
 const OWNERS_MAX: usize = 3;
 
-/// A reason with the servers it holds for.
+/// One reason for rejection, with the servers that it applies to.
 struct Rejection<'v> {
     reason: Reason<'v>,
     servers: Vec<usize>,
 }
 
-/// What to do where there is no room.
+/// The default advice when no server has enough capacity.
 pub(crate) const ADD_SERVER: &str = "add a server: roost server add <name> <address>";
 
-/// Why nothing fits.
+/// An explanation of why an instance fits on no server.
 #[derive(Clone, Default)]
 pub(crate) struct PlacementFailure {
-    /// For people, a line for each reason.
+    /// One line for each reason, as shown to the user.
     pub reasons: Vec<String>,
-    /// What they can do about it.
+    /// Advice on what the user can do to get the instance placed.
     pub fix: Option<String>,
 }
 
-/// `3 servers: not enough memory (largest free: 11.2G on s3; each instance asks for 64G)`, `1: draining`: the most frequent
-/// first. A server that fits is not counted.
+/// Explains why no server fits, with one line per reason and the most frequent first. Examples are
+/// `3 servers: not enough memory (largest free: 11.2G on s3; each instance asks for 64G)` and `1: draining`. Servers that fit are
+/// not counted.
 pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> PlacementFailure {
     if view.fleet.hosts.is_empty() {
         return PlacementFailure { reasons: vec!["the cluster has no servers".to_owned()], fix: Some(ADD_SERVER.to_owned()) };
@@ -50,7 +52,7 @@ pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> Placement
     PlacementFailure { fix: (!lines.is_empty()).then(|| suggest_fix(view, &counts)), reasons: lines }
 }
 
-/// What helps soonest.
+/// Returns the advice that is likely to get the instance placed soonest.
 fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> String {
     let host = |server: usize| &view.fleet.hosts[server];
     let advice = |count: &Rejection<'_>| match count.reason {
@@ -75,7 +77,7 @@ fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> Str
     first.map_or_else(|| ADD_SERVER.to_owned(), |(_, advice)| advice)
 }
 
-/// The lines of [`explain`] as one clause.
+/// Joins the lines from [`explain`] into one clause.
 pub(crate) fn summary(lines: &[String]) -> String {
     lines.join("; ")
 }
@@ -135,7 +137,7 @@ fn taken_port(view: SchedulingContext<'_, '_>, servers: &[usize], ports: PortRan
 fn describe_shortage(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
     let hosts = &view.fleet.hosts;
     let who = if view.request.standalone { "it asks" } else { "each instance asks" };
-    // The first of equals, so that the text is the same for the same state.
+    // Ties go to the first server, so that the same state always produces the same text.
     let largest = |free: &dyn Fn(usize) -> u64| {
         count.servers.iter().copied().min_by_key(|server| std::cmp::Reverse(free(*server))).unwrap_or(count.servers[0])
     };

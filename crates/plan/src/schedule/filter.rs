@@ -1,4 +1,4 @@
-//! The filters: may this go there, and if not, why not.
+//! The scheduler's filters: whether an instance can run on a server, and if not, why.
 
 use super::{SchedulingContext, Slot, platform::Requirement};
 use crate::{network::address::is_usable, schedule::fleet::Unschedulable, storage::volume::VolumeAffinity};
@@ -8,39 +8,39 @@ use api::{
     spec::{PortRange, PublishedPort},
 };
 
-/// Why a server does not take an instance. In the order in which they are looked at.
+/// The reason why a server cannot run an instance. The variants are listed roughly in the order in which they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason<'r> {
     Unschedulable(Unschedulable),
-    /// Not among the servers asked for.
+    /// The server is not one of those that the user allowed.
     NotListed,
-    /// The server's platform does not run this image.
+    /// The server's platform cannot run one of the images.
     Platform(&'r Requirement, &'r Platform),
-    /// Its volumes are on that server.
+    /// The slot's volumes are on another server, which has this index.
     Data(usize),
-    /// It does not reach this volume.
+    /// The server cannot mount this volume.
     Volume(&'r VolumeAffinity<'r>),
-    /// It lacks a label.
+    /// The server lacks this required label.
     Label(&'r str, &'r str),
-    /// Its group is on that server.
+    /// The job's group runs on another server, which has this index.
     Group(usize),
-    /// This one is there.
+    /// The server runs this job or container, and an `avoid` rule keeps the two apart.
     Avoid(&'r Name),
-    /// So many are there.
+    /// The server already runs this many of the job's slots, which is the per-server limit.
     PerServer(u32),
-    /// Somebody has the port.
+    /// These host ports are already in use on the server.
     Port(PortRange),
-    /// The address asked for is not one of its subnet's.
+    /// The requested address is not a usable address of the server's subnet.
     AddressOutside,
-    /// The address asked for is somebody's.
+    /// The requested address is already in use.
     AddressTaken,
-    /// Its subnet is full.
+    /// The server's subnet has no free address.
     NoAddress,
     Memory,
     Cpu,
 }
 
-/// May the request go to this server?
+/// Checks whether the request can be placed on this server, and returns the first reason against it.
 pub(crate) fn fit<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
     view.fleet.count_visit();
     let host = &view.fleet.hosts[server];

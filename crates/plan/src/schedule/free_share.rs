@@ -1,19 +1,20 @@
-//! The walk for `resource` and `spread`: the largest free share first, in each size class of machines.
+//! The server search for the `resource` and `spread` strategies. Within each size class of machines, it tries the server with the
+//! largest free share first.
 
 use super::{SchedulingContext, Slot, SlotCounts, fit};
 use crate::schedule::fleet::{ByServer, Fleet, Key, share_key};
 use std::{collections::BTreeSet, ops::Bound};
 
-/// Where the walk stands.
+/// The state of a `resource` or `spread` search, which persists across the placements of one job.
 pub(crate) struct ShareSearch {
     index: usize,
-    /// For each size class, the last server that need not be looked at again.
+    /// For each size class, the key up to which all servers have been ruled out.
     passed: Vec<Option<Key>>,
-    /// For `spread`: the servers that run slots of this job, those with the fewest first. They are left out of the walk.
+    /// For `spread`, the servers that already run slots of this job, those with the fewest first. The main scan skips them.
     occupied: Option<OccupiedServers>,
 }
 
-/// Servers that run slots of the job, in order.
+/// The servers that run slots of the job, ordered by slot count and then by free share.
 #[derive(Default)]
 struct OccupiedServers {
     order: BTreeSet<(u32, Key)>,
@@ -21,7 +22,7 @@ struct OccupiedServers {
 }
 
 impl OccupiedServers {
-    /// So many slots of the job run on a server.
+    /// Records that a server runs `count` slots of the job, and updates its position in the order.
     fn update(&mut self, server: usize, count: u32, key: Key) {
         let place = (count, key);
         if let Some(old) = self.by_server.insert(server, place) {
@@ -43,7 +44,7 @@ impl ShareSearch {
         Self { index, passed: vec![None; fleet.index_at(index).sizes.len()], occupied }
     }
 
-    /// The best server, or none.
+    /// Returns the best server for the slot, or `None` if no server fits.
     pub fn next(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot) -> Option<usize> {
         let mut best: Option<Key> = None;
         for (size, class) in view.fleet.index_at(self.index).sizes.iter().enumerate() {
@@ -55,7 +56,7 @@ impl ShareSearch {
         best.map(|key| view.fleet.at_rank(key.rank())).or_else(|| self.among_occupied(view, slot))
     }
 
-    /// The first of a size class that fits, if it is better than the best so far.
+    /// Returns the first server of a size class that fits, if it is better than `best`.
     fn scan_size_class(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot, size: usize, best: Option<Key>) -> Option<Key> {
         let class = &view.fleet.index_at(self.index).sizes[size];
         let from = self.passed[size].map_or(Bound::Unbounded, Bound::Excluded);
@@ -95,14 +96,14 @@ impl ShareSearch {
             }
             full.push(*place);
         }
-        // They will not fit again in this search; the slot's own servers are looked at apart.
+        // These servers will not fit again in this search. The slot's current servers are checked separately.
         for place in full {
             occupied.order.remove(&place);
         }
         found
     }
 
-    /// Says that an instance was put there.
+    /// Records that an instance was placed on this server.
     pub fn record_placement(&mut self, view: SchedulingContext<'_, '_>, server: usize) {
         if let Some(occupied) = &mut self.occupied {
             occupied.update(server, view.slot_counts.count_on(server), share_key(&view.fleet.hosts[server]));

@@ -1,4 +1,4 @@
-//! The scheduler: filters that say why not, and the choice of the best server that is left.
+//! The scheduler: filters out the servers that cannot run an instance, and chooses the best of the rest.
 
 mod binpack;
 mod explain;
@@ -19,37 +19,37 @@ use api::{
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// What is to be placed.
+/// The requirements of an instance that has to be placed.
 pub(crate) struct Request<'r> {
-    /// The job or container.
+    /// The name of the job or container.
     pub name: &'r Name,
-    /// What one instance reserves.
+    /// The memory and CPU that one instance reserves.
     pub resources: Resources,
-    /// Names of the volumes it mounts.
+    /// The names of the volumes that the instance mounts.
     pub volumes: BTreeSet<&'r str>,
-    /// Those of them that only some servers can mount.
+    /// The instance's volumes that only some servers can mount, each with those servers.
     pub affinities: Vec<crate::storage::volume::VolumeAffinity<'r>>,
-    /// The processors that its images need.
+    /// The platforms that the instance's images need.
     pub platforms: Vec<platform::Requirement>,
-    /// The job's rules; a lone container has the default ones.
+    /// The job's placement rules. A standalone container has the default rules.
     pub rules: &'r PlacementRules,
-    /// Only these servers.
+    /// The only servers that the instance may run on. `None` allows all.
     pub allowed: Option<ServerSet>,
-    /// The server that its group is on.
+    /// The server that the job's group runs on.
     pub anchor: Option<usize>,
-    /// Ports that must be free on the server itself: a lone container's.
+    /// The host ports that a standalone container needs to be free on its server.
     pub ports: &'r [PublishedPort],
-    /// The address asked for.
+    /// The static address that the user requested.
     pub address: Option<Ipv4Addr>,
-    /// A lone container, not an instance of a job.
+    /// Whether this is a standalone container rather than an instance of a job.
     pub standalone: bool,
-    /// Its old instance goes before it comes, and leaves it its address.
+    /// Whether the instance replaces one that stops first and frees its address, so that no other free address is needed.
     pub stops_first: bool,
 }
 
 impl Request<'_> {
-    /// How to choose. What reserves nothing leaves every server's share as it is, so that all of a job would go to one: then its own
-    /// instances count.
+    /// Returns the strategy to use. A request that reserves nothing uses `spread` instead of `resource`: it would not change any
+    /// server's free share, so all its instances would go to one server.
     pub fn strategy(&self) -> Strategy {
         match self.rules.strategy {
             Strategy::Resource if self.resources.memory == 0 && self.resources.cpu == 0 => Strategy::Spread,
@@ -58,7 +58,7 @@ impl Request<'_> {
     }
 }
 
-/// How many slots of the job each server runs.
+/// The number of the job's slots that each server runs.
 #[derive(Clone, Default)]
 pub(crate) struct SlotCounts(pub ByServer<u32>);
 
@@ -78,30 +78,31 @@ impl SlotCounts {
     }
 }
 
-/// The slot that is to be filled.
+/// The placement constraints of the slot that is being filled.
 #[derive(Clone, Default)]
 pub(crate) struct Slot {
-    /// Servers that run it already: a replacement there does not count twice.
+    /// The servers that already run an instance of this slot. A replacement there does not count as an additional slot.
     pub current: Vec<usize>,
-    /// Rather not there: it failed there.
+    /// The servers on which the slot has failed. They are used only if no other server fits.
     pub avoid: Vec<usize>,
-    /// Only there, for its volumes are there. Empty: anywhere.
+    /// The servers that have the slot's volumes, and so the only ones it may run on. An empty list allows any server.
     pub homes: Vec<usize>,
 }
 
 impl Slot {
-    /// Is a server passed by that may come into question for another slot of the same job?
+    /// Whether this slot skips a server that may still suit another slot of the same job.
     pub fn skips(&self, server: usize) -> bool {
         self.avoid.contains(&server)
     }
 
-    /// Is it counted among those of this server already? It runs there, or it will come back to its volumes.
+    /// Whether this slot is already included in the server's slot count, because it runs there or will return to its volumes
+    /// there.
     pub fn is_counted(&self, server: usize) -> bool {
         self.current.contains(&server) || self.homes.contains(&server)
     }
 }
 
-/// All that a filter looks at.
+/// The inputs of the scheduler's filters and scores.
 #[derive(Clone, Copy)]
 pub(crate) struct SchedulingContext<'v, 'f> {
     pub fleet: &'v Fleet<'f>,
@@ -109,16 +110,16 @@ pub(crate) struct SchedulingContext<'v, 'f> {
     pub slot_counts: &'v SlotCounts,
 }
 
-/// Smaller is better.
+/// The score of a server for a request. Smaller is better.
 pub(crate) type Score = (u64, Key);
 
 impl SchedulingContext<'_, '_> {
-    /// Slots of the job on this server, other than the one to be filled.
+    /// Returns the number of the job's slots on this server, not counting the one being filled.
     pub fn other_slots_on(&self, server: usize, slot: &Slot) -> u32 {
         self.slot_counts.count_on(server).saturating_sub(u32::from(slot.is_counted(server)))
     }
 
-    /// How good a server is, by the job's strategy. The orders in [`crate::fleet::Index`] agree with it.
+    /// Scores a server by the job's strategy. The server orders in [`crate::fleet::Index`] are consistent with this score.
     pub fn score(&self, server: usize, slot: &Slot) -> Score {
         let host = &self.fleet.hosts[server];
         match self.request.strategy() {

@@ -1,4 +1,4 @@
-//! Which servers have a processor that runs the images of a template.
+//! Checks which servers have a CPU architecture that can run the images of a template.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -16,23 +16,23 @@ pub(crate) struct Requirement {
 }
 
 impl Requirement {
-    /// Whether a server of this platform runs the image. A server that has not reported its platform is not ruled out.
+    /// Whether a server with this platform can run the image. A server that has not reported its platform is not ruled out.
     pub fn is_met_by(&self, server: Option<&Platform>) -> bool {
         server.is_none_or(|server| server.can_run(&self.platform))
     }
 
-    /// Says that the image does not run on servers of another platform.
+    /// Returns the message that the image cannot run on a server with the platform `server`.
     pub fn mismatch(&self, server: &Platform) -> String {
         format!("image {} is for {}, not for {server}", self.image, self.platform)
     }
 
-    /// Says how to get an image that runs on a server.
+    /// Returns advice on how to get an image that runs on this server.
     pub fn remedy(&self, server: &Name) -> String {
         format!("use a server for {}, or pull, import or build the image with --server {server}", self.platform)
     }
 }
 
-/// The requirements of all containers of a template. An image of unknown platform has none.
+/// Returns the platform requirements of all containers in a template. An image whose platform is unknown adds none.
 pub(crate) fn requirements(state: &ClusterState, template: &PodTemplate) -> Vec<Requirement> {
     let of = |image: &ImageRef| Some(Requirement { platform: platform_of(state, image)?, image: image.name.clone() });
     template.containers.iter().filter_map(|container| of(&container.image)).collect()
@@ -44,19 +44,21 @@ fn platform_of(state: &ClusterState, image: &ImageRef) -> Option<Platform> {
     if let Some(record) = named.into_iter().chain(state.images.values()).find(|record| record.digest == *digest) {
         return Platform::from_image(&record.config);
     }
-    // The tag has moved on, and no record describes this content. An agent only accepts images that its server runs.
+    // The tag now points to other content, and no image record describes this digest. Use the platform of a server that has the
+    // image, because an agent accepts only images that its server can run.
     let holders = state.reports.iter().filter(|(_, report)| report.images.contains(digest));
     holders.filter_map(|(name, _)| state.servers.get(name)).find_map(|server| Platform::from_server(&server.facts))
 }
 
-/// Whether a server's processor runs an image.
+/// Whether a server's platform can run an image. An unknown platform on either side counts as compatible.
 pub fn runs_image(server: &ServerSpec, image: &ImageRecord) -> bool {
     Platform::from_server(&server.facts).zip(Platform::from_image(&image.config)).is_none_or(|(own, needed)| own.can_run(&needed))
 }
 
-/// Refuses a template that runs on none of the `allowed` servers, or on no server of the cluster if `allowed` is empty.
+/// Rejects a template whose images can run on none of the `allowed` servers, or on no server of the cluster if `allowed` is
+/// empty.
 ///
-/// This is for changes of an existing container or job, which get no trial placement.
+/// This check is for changes to an existing container or job, which get no trial placement.
 pub fn check_platform(state: &ClusterState, template: &PodTemplate, allowed: &[Name]) -> Result<()> {
     let required = requirements(state, template);
     let mut refusal = None;

@@ -1,26 +1,26 @@
-//! The search for the best server, many times over for one job.
+//! Finds the best server for each of a job's instances in turn.
 //!
-//! While a job's instances are placed, servers only fill up. So a server that did not fit will not fit later in the same
-//! search, and one that was taken only gets worse: the walk along an order never has to turn back, and all the walks of
-//! one search together pass every server about once, however many instances are placed.
+//! While a job's instances are being placed, servers only fill up. A server that did not fit will not fit later in the same
+//! search, and a chosen server's score only gets worse. The scan over the ordered servers therefore never has to go back, and one
+//! search visits each server about once, however many instances it places.
 
 use super::{SchedulingContext, Score, Slot, binpack::BinpackSearch, fit, free_share::ShareSearch};
 use crate::schedule::fleet::Fleet;
 use api::spec::Strategy;
 
-/// The walk of one request.
+/// The state of the server search for one request.
 pub(crate) enum Search {
-    /// Few servers come into question: each is looked at.
+    /// Only these few servers are candidates, so each is checked directly.
     Few(Vec<usize>),
     Share(ShareSearch),
     Binpack(BinpackSearch),
 }
 
-/// So few servers are looked at one by one, sooner than an order is kept for them.
+/// The maximum number of allowed servers that are checked one by one instead of through an index.
 const MAX_LINEAR_SCAN: usize = 64;
 
 impl Search {
-    /// Begins a search. Makes the order it walks along, if no other search has.
+    /// Starts a search. Builds the server index that it needs, unless an earlier search has done so.
     pub fn new(fleet: &mut Fleet<'_>, request: &super::Request<'_>, slot_counts: &super::SlotCounts) -> Self {
         if let Some(anchor) = request.anchor {
             return Self::Few(vec![anchor]);
@@ -36,7 +36,7 @@ impl Search {
         }
     }
 
-    /// The best server that fits; one to be shunned only when no other does.
+    /// Returns the best server that fits. A server on which the slot has failed is chosen only if no other fits.
     pub fn choose(&mut self, view: SchedulingContext<'_, '_>, slot: &Slot) -> Option<usize> {
         let willing = Slot { avoid: Vec::new(), ..slot.clone() };
         if !slot.homes.is_empty() {
@@ -51,12 +51,12 @@ impl Search {
             Self::Share(walk) => walk.next(view, slot),
             Self::Binpack(walk) => walk.next(view, slot),
         };
-        // The slot's own servers count one less, so the walk may have passed them by.
+        // The slot's current servers have one slot fewer when scored for this slot, so the scan may have skipped them wrongly.
         let own = best_among(view, slot, &slot.current);
         walked.into_iter().chain(own).min_by_key(|server| view.score(*server, slot))
     }
 
-    /// Says that an instance was put there.
+    /// Records that an instance was placed on this server.
     pub fn record_placement(&mut self, view: SchedulingContext<'_, '_>, server: usize) {
         match self {
             Self::Few(_) => {}
@@ -66,7 +66,7 @@ impl Search {
     }
 }
 
-/// The best of some servers that fit.
+/// Returns the best of the given servers that fits and that the slot does not avoid.
 fn best_among(view: SchedulingContext<'_, '_>, slot: &Slot, servers: &[usize]) -> Option<usize> {
     let fitting = servers.iter().copied().filter(|server| !slot.avoid.contains(server) && fit(view, *server, slot).is_ok());
     let scored = fitting.map(|server| (view.score(server, slot), server));

@@ -1,6 +1,7 @@
-//! Which server should have an image that it has not, so that losing a server loses no image.
+//! Decides which images to replicate to which servers, so that losing a server does not lose an image.
 //!
-//! What a registry has can be pulled again; what was built, imported, bootstrapped or made of a container is nowhere else.
+//! An image from a registry can be pulled again, but one that was built, imported, bootstrapped or committed from a container
+//! exists nowhere else.
 
 use api::{
     ClusterState, Name,
@@ -14,31 +15,33 @@ use std::{
     sync::Arc,
 };
 
-/// Servers that shall have each image, if so many can run it: two may go at once.
+/// The number of servers that should have each image, if that many can run it. The image then survives the loss of two servers at
+/// once.
 pub const IMAGE_COPIES: usize = 3;
-/// An image that is compressed needs so many times its size, unpacked and packed together (base systems need 4.5 times).
+/// The disk space that an image needs, packed and unpacked together, as a multiple of its compressed size. Base system images
+/// need a factor of 4.5.
 const UNPACK_FACTOR: u64 = 6;
-/// Servers that are named to one which needs an image: when none of them gives it, it asks again.
+/// The maximum number of source servers returned to an agent that needs an image. If all of them fail, the agent asks again.
 const HOLDERS_MAX: usize = 4;
-/// What stays free on a server that is given a copy nobody asked for.
+/// The disk space, in bytes, that must stay free on a server after it receives an automatic copy.
 const MIN_FREE_BYTES: u64 = 1 << 30;
 
-/// An image, and the server that is to fetch it.
+/// An image, and the server that should fetch a copy of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageCopy {
-    /// One of its names.
+    /// One of the image's names.
     pub image: String,
-    /// `sha256:…` of the manifest.
+    /// The digest of the image's manifest (`sha256:…`).
     pub digest: String,
-    /// Where it is to be.
+    /// The server that should fetch the image.
     pub server: Name,
 }
 
-/// The most urgent copy that is missing: of the images on the fewest servers, the newest. None of `resting` (digest and server),
-/// which did not work a moment ago.
+/// Returns the most urgent missing copy: the newest of the images that are on the fewest servers. Skips the pairs of digest and
+/// server in `backing_off`, which failed recently.
 ///
-/// Nothing as long as it is not known of a server whether it is there. A lost server may come back, and keeps its copy in the count
-/// while two others have one.
+/// Returns `None` while the liveness of any server is unknown. A lost server may come back, so its copy still counts while two
+/// other servers have one.
 pub fn next_copy(state: &ClusterState, backing_off: &BTreeSet<(String, Name)>) -> Option<ImageCopy> {
     if has_unknown_server(state) {
         return None;
@@ -49,7 +52,8 @@ pub fn next_copy(state: &ClusterState, backing_off: &BTreeSet<(String, Name)>) -
     copies.min_by_key(|(urgency, _)| *urgency).map(|(_, copy)| copy)
 }
 
-/// Who can give an image to a server that needs it. Those after it come first, so that not everybody asks the same one.
+/// Returns the servers from which `requester` can fetch an image. Servers with a higher number than the requester come first,
+/// which spreads the load.
 pub fn holders_for(state: &ClusterState, digest: &str, requester: &ServerSpec) -> Vec<Name> {
     let has = |name: &Name| state.reports.get(name).is_some_and(|report| report.images.iter().any(|image| image == digest));
     let able = |name: &Name| *name != requester.name && state.liveness(name) == Liveness::Alive && has(name);
@@ -58,8 +62,8 @@ pub fn holders_for(state: &ClusterState, digest: &str, requester: &ServerSpec) -
     holders.into_iter().take(HOLDERS_MAX).map(|server| server.name.clone()).collect()
 }
 
-/// Whether nothing is to be waited for: an image is where [`next_copy`] would have it, or cannot be brought there now. Not yet while
-/// no server says that it has it.
+/// Whether replication of an image is finished: it has all the copies that [`next_copy`] would create, or no more can be created
+/// now. Returns `false` while no server has reported the image.
 pub fn is_replicated(state: &ClusterState, record: &ImageRecord) -> bool {
     let done = |holders: &Holders<'_>| missing_copy(state, record, holders, &BTreeSet::new()).is_none();
     has_unknown_server(state) || holders(state).get(record.digest.as_str()).is_some_and(done)
@@ -69,7 +73,7 @@ fn has_unknown_server(state: &ClusterState) -> bool {
     state.servers.keys().any(|server| state.liveness(server) == Liveness::Unknown)
 }
 
-/// Servers that have each image, by digest.
+/// The servers that have one image.
 #[derive(Default)]
 struct Holders<'a> {
     alive: Vec<&'a Name>,

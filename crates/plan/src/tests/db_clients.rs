@@ -1,4 +1,4 @@
-//! The named clients of databases.
+//! Tests of databases that allow their clients by name.
 
 use super::{
     proxy_instances::{put, run},
@@ -17,7 +17,7 @@ fn allow(world: &mut World, clients: &[&str]) -> api::Result<()> {
     put(world, "db", "db", spec)
 }
 
-/// The instances, other than the database, whose addresses the firewall admits all of.
+/// Returns the DNS names, other than the database's, for which the database's firewall allows every address.
 fn admitted(world: &World) -> Vec<String> {
     let firewall = &world.state.containers["db"].template.allow;
     assert!(!firewall.is_empty(), "an empty list would admit every client");

@@ -1,4 +1,5 @@
-//! What follows from a plan: names, routes, assignments; addresses, subnets, ports; liveness; and the checker's own eyes.
+//! Tests of the values derived from a plan (DNS names, routes and assignments), of address, subnet and port allocation, of server
+//! liveness, and of the plan checker.
 
 use super::simulation::{World, name, world};
 use crate::{
@@ -294,7 +295,8 @@ fn ports_of_host_programs_and_of_roost_conflict() {
     port 7443/udp is Roost's own, for the servers' heartbeats: choose another
     port 4789/udp is Roost's own, for the network between servers: choose another
     ");
-    // Free to choose, a container goes where its ports are free; with none such, it is told who has them.
+    // A container without a fixed server goes where its ports are free. If there is no such server, the waiting reason names the
+    // ports' owners.
     let run = |world: &mut World, line: &str| {
         world.run(&format!("{line}\nsettle"));
         let plan = &world.state.container_plans[line.split(' ').nth(1).unwrap()];

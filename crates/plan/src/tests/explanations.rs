@@ -1,4 +1,4 @@
-//! What people read: reasons for waiting, and answers to why.
+//! Tests of user-facing text: the reasons why an instance waits, and the output of `roost why`.
 
 use super::simulation::{World, world};
 

@@ -1,4 +1,4 @@
-//! Which copies of images are made, and of what nothing is made.
+//! Tests of image replication: which images are copied to which servers.
 
 use super::simulation::{World, name, world};
 use crate::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 const FREE: u64 = 100 << 30;
 
-/// Servers `s1` to `s<count>`, each with room.
+/// Builds a cluster with the servers `s1` to `s<count>`, each with plenty of free disk space.
 fn servers(count: usize) -> World {
     let mut world = world(&(1..=count).map(|n| format!("server s{n} 16G 4\n")).collect::<String>());
     for n in 1..=count {
@@ -21,7 +21,7 @@ fn servers(count: usize) -> World {
     world
 }
 
-/// Free space and images of a server.
+/// Sets the free disk space and the images that a server reports.
 fn report_images(world: &mut World, server: &str, free: u64, images: &[&str]) {
     let report = Report {
         shared: Default::default(),
@@ -56,7 +56,7 @@ fn next(world: &World) -> Option<String> {
     next_copy(&world.state, &BTreeSet::new()).map(|copy| format!("{} → {}", copy.image, copy.server))
 }
 
-/// Does what is asked for until nothing is.
+/// Carries out image copies until no more are proposed, and returns them in order.
 fn copy_all(world: &mut World) -> Vec<String> {
     let mut done = Vec::new();
     while let Some(ImageCopy { image, digest, server }) = next_copy(&world.state, &BTreeSet::new()) {

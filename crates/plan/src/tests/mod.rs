@@ -1,4 +1,4 @@
-//! Stories and laws, told to a world in one line each.
+//! Scenario and property tests of the planner. Most drive a simulated cluster with a script of one-line commands.
 
 mod db_clients;
 mod derived_state;

@@ -1,4 +1,4 @@
-//! Clusters with servers of several processor architectures.
+//! Tests of clusters whose servers have different CPU architectures.
 
 use super::simulation::{World, name, world};
 use crate::{check_platform, is_replicated, next_copy};
@@ -11,8 +11,8 @@ use api::{
 use proptest::prelude::*;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Servers `x1` and `x2` are amd64. Servers `a1` and `a2` are arm64, and larger, so that every strategy would prefer them.
-/// The images `intel` and `ampere` need one architecture each, and `any` names none.
+/// Builds a cluster in which `x1` and `x2` are amd64, and `a1` and `a2` are arm64 and larger, so that every strategy would prefer
+/// them. The image `intel` needs amd64, `ampere` needs arm64, and `any` specifies no architecture.
 fn mixed_cluster() -> World {
     let mut world = world("server a1 64G 16\nserver x1 8G 4\nserver a2 64G 16\nserver x2 8G 4");
     for server in ["a1", "a2", "x1", "x2"] {
@@ -25,7 +25,7 @@ fn mixed_cluster() -> World {
     world
 }
 
-/// Adds a record with only the fields that earlier releases wrote.
+/// Adds an image record with only the fields that earlier releases wrote.
 fn add_image(world: &mut World, image: &str, digest: &str, architecture: &str) {
     let stored = serde_json::json!({
         "name": format!("{image}:latest"), "digest": digest, "size": Bytes(1 << 20), "created": world.now,
@@ -35,7 +35,7 @@ fn add_image(world: &mut World, image: &str, digest: &str, architecture: &str) {
     world.state.images.insert(record.name.clone(), Arc::new(record));
 }
 
-/// Makes a server report an image, and enough free space for copies.
+/// Makes a server report these image digests, and enough free disk space for copies.
 fn report_images(world: &mut World, server: &str, digests: &[&str]) {
     let report = Arc::make_mut(world.state.reports.get_mut(server).unwrap());
     report.images = digests.iter().map(|digest| (*digest).to_owned()).collect();

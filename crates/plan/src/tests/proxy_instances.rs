@@ -1,11 +1,11 @@
-//! Web servers and load balancers on several servers.
+//! Tests of web servers and load balancers that run on several servers.
 
 use super::simulation::{World, name, world};
 use api::resource::{Record, Spec};
 use serde_json::json;
 use std::sync::Arc;
 
-/// Stores a record as the manager does, and lets the cluster come to rest.
+/// Admits and stores a resource record as the manager does, then runs the cluster until it converges.
 pub fn put(world: &mut World, kind: &str, which: &str, spec: serde_json::Value) -> api::Result<()> {
     let spec: Spec = serde_json::from_value(json!({"kind": kind, "spec": spec})).unwrap();
     let before = world.state.records.get(spec.kind(), &name(which)).cloned();
@@ -18,7 +18,7 @@ pub fn put(world: &mut World, kind: &str, which: &str, spec: serde_json::Value) 
     Ok(())
 }
 
-/// Runs commands, and expands the records until the cluster is at rest.
+/// Runs the script `commands`, then alternates between expanding resources and planning until the cluster converges.
 pub fn run(world: &mut World, commands: &str) {
     world.run(commands);
     for _ in 0..2 {

@@ -1,5 +1,5 @@
-//! Random clusters and histories: whatever happens, every look keeps every law, and once nothing happens any more, as many
-//! instances answer as there is room for.
+//! Property tests over random clusters and event sequences. Every planning pass must keep every invariant, and once the events
+//! stop, as many instances must become ready as there is capacity for.
 
 use super::simulation::{World, world};
 use api::{
@@ -58,7 +58,7 @@ fn initial_cluster() -> impl Strategy<Value = String> {
         |(sizes, jobs)| {
             let servers = sizes.iter().enumerate().map(|(at, size)| format!("server s{} {size}G 8", at + 1));
             let jobs = jobs.iter().zip(["a", "b", "c"]).map(|((count, rules, group), job)| {
-                // A group has one server, so its jobs stand apart from the rules for several.
+                // A group runs on a single server, so its jobs get none of the rules that spread instances over servers.
                 let rules = if *group && !rules.contains("avoid") { "group=g" } else { rules };
                 format!("job {job} {count} memory=1G {rules}")
             });
@@ -67,7 +67,8 @@ fn initial_cluster() -> impl Strategy<Value = String> {
     )
 }
 
-/// Commands about instances that are not there are left out, as a person could not give them.
+/// Whether an event can be applied to the cluster. Events about jobs or instances that do not exist are skipped, because a user
+/// could not trigger them.
 fn is_applicable(world: &World, event: &str) -> bool {
     let words: Vec<&str> = event.split_whitespace().collect();
     match words[0] {
@@ -84,7 +85,7 @@ fn is_applicable(world: &World, event: &str) -> bool {
     }
 }
 
-/// Would this server take one more instance of the job?
+/// Whether this server could run one more instance of the job.
 fn has_capacity_for(world: &World, server: &Name, job: &JobSpec) -> bool {
     let state = &world.state;
     let spec = &state.servers[server];
@@ -104,7 +105,7 @@ fn has_capacity_for(world: &World, server: &Name, job: &JobSpec) -> bool {
         .sum();
     let here = |name: &Name| state.placements().any(|(own, one)| own.name() == name && one.server == *server);
     let apart = |other: &JobSpec| job.placement.avoid.contains(&other.name) || other.placement.avoid.contains(&job.name);
-    // Those that will come back to their volumes have their place there.
+    // Slots that will return to their volumes on this server count towards its per-server limit.
     let homes = plan.homes.iter().filter(|home| home.server == *server && home.slot <= job.count).map(|home| home.slot);
     let placed = plan.placements.iter().filter(|one| one.server == *server).map(|one| one.slot);
     let own = placed.chain(homes).collect::<std::collections::BTreeSet<_>>().len();
@@ -118,7 +119,7 @@ fn has_capacity_for(world: &World, server: &Name, job: &JobSpec) -> bool {
         && !state.jobs.values().any(|other| other.name != job.name && apart(other) && here(&other.name))
 }
 
-/// Every slot of every job is answered, or waits because nobody takes it.
+/// Checks that every slot of every job is ready, completed, or waiting because no server can run it.
 fn check_converged(world: &World) -> Result<(), String> {
     for (name, job) in &world.state.jobs {
         let Some(plan) = world.state.job_plans.get(name) else {
@@ -165,7 +166,7 @@ proptest! {
                 world.run(event);
             }
         }
-        // Everything comes back and nothing is broken any more: now there is no excuse.
+        // Bring all servers back and clear all faults. After that the cluster must converge.
         for server in 1..=SERVERS {
             world.run(&format!("back s{server}\nundrain s{server}"));
         }

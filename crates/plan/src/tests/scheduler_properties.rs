@@ -1,4 +1,4 @@
-//! Laws of placing, against slow and simple reckonings of the same thing.
+//! Property tests that compare the scheduler with slow, simple reference implementations.
 
 use super::simulation::{name, world};
 use crate::propose;
@@ -10,7 +10,7 @@ use api::{
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a slow reckoning knows of a server.
+/// The reference scheduler's model of one server.
 #[derive(Clone, Debug)]
 struct ModelServer {
     number: u16,
@@ -48,10 +48,10 @@ impl ModelServer {
         (self.memory.0 * 1_000_000 / self.memory.1).min(self.cpu.0 * 1_000_000 / self.cpu.1)
     }
 
-    /// Smaller is better; the documented order of each strategy.
+    /// Scores this server for a job, following the documented order of each strategy. Smaller is better.
     fn score(&self, job: &JobSpec) -> (u64, u64, u64, u16) {
         let crowd = self.of_job.get(&job.name).copied().unwrap_or(0);
-        // Shares count in steps of a twentieth.
+        // Free shares are compared in steps of 5 %.
         let resource = ((1_000_000 - self.share()) / 50_000, self.instances);
         match job.placement.strategy {
             Choice::Resource => (0, resource.0, resource.1, self.number),
@@ -92,8 +92,8 @@ fn clusters() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Each instance, in the order in which they were placed, is on the best of all servers that took it then; and one
-    /// that waits was taken by none.
+    /// Each instance, taken in placement order, is on the best of the servers that it fitted on at that time. An instance that is
+    /// waiting fits on no server.
     #[test]
     fn every_choice_is_the_best_of_all(commands in clusters()) {
         let world = world(&commands);
@@ -130,7 +130,7 @@ proptest! {
         }
     }
 
-    /// For one job, `binpack` uses as few servers as any distribution of its instances at all.
+    /// For a single job, `binpack` uses the minimum possible number of servers.
     #[test]
     fn binpack_uses_as_few_servers_as_possible(memory in prop::collection::vec((1u64..9, 0u64..4), 1..6), count in 1u32..9, ask in 1u64..4) {
         let mut commands = String::new();
@@ -147,7 +147,7 @@ proptest! {
         let in_use: Vec<bool> = memory.iter().map(|(size, used)| (1..=*size).contains(used)).collect();
         let wanted = u64::from(count).min(places.iter().sum());
         prop_assert_eq!(world.ready_count("web") as u64, wanted);
-        // Every set of servers, those in use already always among them.
+        // Try every subset of servers that includes all those already in use.
         let enough = (0u32..1 << places.len()).filter(|set| {
             let chosen = |at: usize| set >> at & 1 == 1;
             (0..places.len()).all(|at| chosen(at) || !in_use[at]) && (0..places.len()).filter(|at| chosen(*at)).map(|at| places[at]).sum::<u64>() >= wanted
@@ -157,7 +157,8 @@ proptest! {
         prop_assert_eq!(used.len(), fewest as usize, "{}", world.show());
     }
 
-    /// For several jobs, it uses no more than a best fit that looks at every server each time, the largest first.
+    /// For several jobs, `binpack` uses no more servers than a best-fit-decreasing algorithm that scans every server for each
+    /// instance.
     #[test]
     fn binpack_is_as_good_as_an_exhaustive_best_fit(sizes in prop::collection::vec(2u64..9, 1..7), jobs in prop::collection::vec((1u32..5, 1u64..8), 1..5)) {
         let mut commands: String = sizes.iter().enumerate().map(|(at, size)| format!("server s{} {size}G 64\n", at + 1)).collect();
@@ -182,7 +183,7 @@ proptest! {
         prop_assert!(used.len() <= free.iter().filter(|(used, _)| *used).count(), "{}", world.show());
     }
 
-    /// Addresses stay inside, are never twice, and ids are never used again.
+    /// While a job is scaled up and down, addresses stay unique and inside their subnet, and instance ids are never reused.
     #[test]
     fn addresses_and_ids_are_unique(counts in prop::collection::vec(0u32..40, 1..12)) {
         let mut world = world("server s1 64G 64\nserver s2 64G 64\njob web 0");
@@ -196,7 +197,8 @@ proptest! {
     }
 }
 
-/// A tenth as many jobs as servers, of a hundred instances each, with every strategy and most rules.
+/// Builds a cluster with one job for every ten servers. Most jobs have a hundred instances, and together they use every strategy
+/// and most placement rules.
 fn mixed_cluster(servers: usize) -> ClusterState {
     let mut world = world("");
     for at in 1..=servers {
@@ -219,7 +221,8 @@ fn mixed_cluster(servers: usize) -> ClusterState {
     world.state
 }
 
-/// A placement looks at a few servers, and at no more of them in a cluster a hundred times as large than the logarithm allows.
+/// Each placement visits only a few servers, and that number grows at most logarithmically when the cluster is a hundred times as
+/// large.
 #[test]
 fn a_placement_does_not_visit_every_server() {
     let per_placement = |servers: usize| {

@@ -1,4 +1,5 @@
-//! A world to plan for: servers whose agents do as they are told, and commands to change it, a line each.
+//! A simulated cluster for planner tests. Its fake agents follow their assignments, and tests change it with a script of one
+//! command per line. `look` runs one planning pass, and `settle` plans until nothing changes. Example commands:
 //!
 //! ```text
 //! server s1 16G 4 disk=ssd        job web 6 memory=1G strategy=spread per=2 group=g require=disk:ssd avoid=db on=s1,s2
@@ -23,7 +24,7 @@ use std::{
     sync::Arc,
 };
 
-/// Looks after which a world that has not come to rest never will.
+/// The maximum number of planning passes before a test concludes that the cluster never converges.
 const MAX_PASSES: usize = 3_000;
 
 #[derive(Clone)]
@@ -31,15 +32,15 @@ pub struct World {
     pub state: ClusterState,
     pub now: Timestamp,
     pub notes: Vec<String>,
-    /// What really is on each server.
+    /// The instances that actually exist on each server.
     machines: BTreeMap<Name, BTreeMap<InstanceId, InstanceReport>>,
-    /// What volumes are on each server.
+    /// The names of the volumes that exist on each server.
     volumes: BTreeMap<Name, BTreeSet<String>>,
-    /// Servers whose agent answers.
+    /// The servers whose agent is running and reporting.
     up: BTreeSet<Name>,
-    /// How new instances of a job's revision turn out.
+    /// The broken revisions, by job and revision number, each with the phase in which its instances get stuck.
     bad: HashMap<(Name, u32), Phase>,
-    /// Instances whose fate a command has set.
+    /// The phase and health that script commands have forced on individual instances.
     forced_states: BTreeMap<InstanceId, (Phase, Health)>,
 }
 
@@ -78,13 +79,13 @@ fn mount(volume: &str) -> Mount {
     Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, ..Default::default() }
 }
 
-/// `blue`, `blue:10.9.0.5`.
+/// Parses a network attachment such as `blue` or `blue:10.9.0.5`.
 fn attachment(text: &str) -> Attachment {
     let (network, address) = text.split_once(':').map_or((text, None), |(network, address)| (network, Some(address)));
     Attachment { network: name(network), address: address.map(|address| address.parse().unwrap()), aliases: Vec::new() }
 }
 
-/// `memory=1G cpu=0.5 port=80,81` and the like.
+/// The `key=value` options of a script command, such as `memory=1G cpu=0.5 port=80,81`.
 pub struct Options<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> Options<'a> {
@@ -148,7 +149,7 @@ impl<'a> Options<'a> {
 }
 
 impl World {
-    /// Does as told, a line each.
+    /// Runs a script with one command per line.
     pub fn run(&mut self, commands: &str) -> &mut Self {
         for line in commands.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -271,7 +272,8 @@ impl World {
         self.state.containers.insert(spec.name.clone(), Arc::new(spec));
     }
 
-    /// Makes a network as the manager would: `network blue type=routed subnet=10.9.0.0/20 on=s1,s2`.
+    /// Creates or changes a network through the same admission as the manager. An example command is
+    /// `network blue type=routed subnet=10.9.0.0/20 on=s1,s2`.
     pub fn network(&mut self, which: &str, options: &Options<'_>) -> api::Result<()> {
         let spec = serde_json::json!({
             "type": options.get("type").unwrap_or("vxlan"), "subnet": options.get("subnet"), "servers": options.list("on"),
@@ -364,7 +366,8 @@ impl World {
         self.run_agents();
     }
 
-    /// One look: proposes, checks the proposal with every law there is, applies it, and lets the agents work.
+    /// Runs one planning pass, checks all invariants on the result, and applies it. Then the agents take one step, and the clock
+    /// advances by 100 ms.
     pub fn step(&mut self) -> Proposal {
         let proposal = propose(&self.state, self.now, 0);
         let next = apply(&self.state, &proposal);
@@ -387,7 +390,8 @@ impl World {
         proposal
     }
 
-    /// What is wanted of an instance moves forward only, and nothing else about it ever changes.
+    /// Asserts that an instance's desired state only moves forward, and that nothing else in its placement changes except its
+    /// leases.
     fn assert_forward_only(&self, job: &Name, plan: Option<&JobPlan>) {
         let Some(old) = self.state.job_plans.get(job) else { return };
         for one in plan.iter().flat_map(|plan| &plan.placements) {
@@ -408,7 +412,7 @@ impl World {
         }
     }
 
-    /// Every agent that answers does a part of what it was told, and reports.
+    /// Lets every running agent take one step towards its assignment, and send a report.
     fn run_agents(&mut self) {
         let table = Arc::new(name_table(&self.state));
         for server in self.up.clone() {
@@ -446,7 +450,7 @@ impl World {
         }
     }
 
-    /// Looks until nothing changes any more, waiting for what is due within two minutes.
+    /// Plans until nothing changes any more, advancing the clock to each deadline that the planner reports.
     pub fn converge(&mut self) {
         let mut quiet = 0;
         for _ in 0..MAX_PASSES {
@@ -463,14 +467,14 @@ impl World {
         panic!("it does not come to rest:\n{}", show(&self.state));
     }
 
-    /// Nothing that was broken is any more.
+    /// Clears all injected faults. Instances that have completed stay completed.
     pub fn heal(&mut self) {
         self.bad.clear();
         self.forced_states.retain(|_, fate| *fate == DONE);
         self.run_agents();
     }
 
-    /// The instances of a job that answer.
+    /// Returns the number of a job's ready instances, counted as the addresses of its DNS name.
     pub fn ready_count(&self, job: &str) -> usize {
         name_table(&self.state).names.get(job).map_or(0, Vec::len)
     }
@@ -488,7 +492,7 @@ impl World {
         self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
     }
 
-    /// Where a slot runs.
+    /// Returns the server of the newest instance that is meant to run in a slot such as `web/2`.
     pub fn server_of(&self, target: &str) -> Option<String> {
         let (job, slot) = target.split_once('/').unwrap();
         let own = self.plan(job).placements.iter().filter(|one| one.slot.to_string() == slot && one.wanted == Wanted::Run);
@@ -524,10 +528,10 @@ fn has_same_reports(before: &imbl::OrdMap<Name, Arc<Report>>, after: &ClusterSta
         .eq(after.reports.iter().map(|(name, report)| (name, report.as_ref())))
 }
 
-/// How the fake agents say that a program has ended well.
+/// The phase and health with which the fake agents report that a process has exited successfully.
 const DONE: (Phase, Health) = (Phase::Exited, Health::Healthy);
 
-/// The step an agent takes with an instance.
+/// Returns the phase and health of an instance after one step of its fake agent.
 fn next_state(before: Option<Phase>, bad: Option<Phase>, wanted: Wanted) -> (Phase, Health) {
     match (before, wanted, bad) {
         (None, _, _) => (Phase::Starting, Health::Starting),
@@ -558,7 +562,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
     }
 }
 
-/// The plan as text, a line each instance.
+/// Formats the plan as text, with one line per instance.
 pub fn show(cluster: &ClusterState) -> String {
     let mut out = String::new();
     for (job, plan) in &cluster.job_plans {

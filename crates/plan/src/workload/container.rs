@@ -1,4 +1,4 @@
-//! Lone containers: placed once, and never moved by themselves.
+//! Plans standalone containers. Each is placed once and is never moved automatically.
 
 use crate::{
     network::lease,
@@ -17,22 +17,22 @@ use api::{
     spec::{ContainerSpec, PlacementRules},
 };
 
-/// A container's plan as it is being changed.
+/// The working copy of a standalone container's plan during one planning pass.
 pub(crate) struct Draft<'a> {
     pub name: &'a Name,
-    /// None: it was removed, and its instance is going.
+    /// The container's spec, or `None` if the container was deleted and its instance is being removed.
     pub spec: Option<&'a ContainerSpec>,
     pub plan: ContainerPlan,
-    /// Its program ended, and that was all it was for.
+    /// Whether the container should be deleted, because it has `remove_on_exit` and its process has exited.
     pub remove: bool,
     pub notes: Vec<String>,
     pub wake: Option<Timestamp>,
-    /// Something else has to come first.
+    /// Whether placement is blocked until a start-order dependency is met.
     awaits_dependency: bool,
 }
 
 impl<'a> Draft<'a> {
-    /// All that follows without placing anything. None when nothing does.
+    /// Creates the draft and applies every change that needs no new placement. Returns `None` if there is nothing to change.
     pub fn prepare(
         view: &ClusterView<'_>,
         name: &'a Name,
@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
     fn update_placement(&mut self, view: &ClusterView<'_>, mut placement: Placement) -> Option<Placement> {
         let wanted = self.spec.filter(|spec| placement.belongs_to(spec.created));
         let observed = view.observe(&placement);
-        // What could never be started stays until somebody has seen why.
+        // A container that failed to start is kept, so that the user can see why.
         let ended = matches!(observed, ObservedState::Ended | ObservedState::Completed)
             && view.report(&placement).is_some_and(|report| report.phase == Phase::Exited);
         if wanted.is_some_and(|spec| spec.remove_on_exit) && ended {
@@ -86,12 +86,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Waits for a place.
+    /// Whether the container is ready to be placed and has no placement yet.
     pub fn needs_placement(&self) -> bool {
         self.spec.is_some() && !self.remove && !self.awaits_dependency && self.plan.placement.is_none()
     }
 
-    /// Finds a place, if there is one.
+    /// Places the container on a server, if one fits.
     pub fn place<'f>(&mut self, view: &ClusterView<'f>, fleet: &mut Fleet<'f>) {
         let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
         self.plan.waiting.clear();
@@ -127,14 +127,15 @@ impl<'a> Draft<'a> {
         self.plan.placement = Some(placement);
     }
 
-    /// Says why it waits, once all placing is done.
+    /// Records why the container could not be placed. Call it after all placement is done.
     pub fn explain(&mut self, view: &ClusterView<'_>, fleet: &Fleet<'_>) {
         if let Some(spec) = self.spec.filter(|_| self.needs_placement()) {
             self.plan.waiting = explain_unplaced(view, fleet, spec).reasons;
         }
     }
 
-    /// A container made anew waits until the old one of its name is gone.
+    /// Returns the waiting reason for a recreated container, which cannot be placed until the old instance of the same name is
+    /// gone.
     fn predecessor_reasons(&self) -> Vec<String> {
         let leaving = self.plan.placement.as_ref().filter(|placement| placement.wanted != Wanted::Run);
         match leaving.filter(|_| self.spec.is_some() && !self.remove) {
@@ -165,7 +166,7 @@ fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r Place
     request
 }
 
-/// A container goes where volumes of its are, unless a person has said where it shall be.
+/// Restricts the container to the servers that have its volumes, unless the user chose a server or an address.
 fn slot_constraints(view: &ClusterView<'_>, spec: &ContainerSpec) -> Slot {
     let servers = if is_unpinned(spec) { locality::servers_with_all_volumes(view.state, &spec.template) } else { Vec::new() };
     Slot { homes: view.indexes(&servers), ..Slot::default() }
@@ -176,7 +177,8 @@ const fn is_unpinned(spec: &ContainerSpec) -> bool {
     spec.server.is_none() && spec.address.is_none()
 }
 
-/// The servers in question: the one asked for, or the one whose address is asked for. None: any.
+/// Returns the servers that the spec allows: the requested server, or the one whose subnet contains the requested address. `None`
+/// means any server.
 fn allowed_servers(view: &ClusterView<'_>, spec: &ContainerSpec) -> Option<ServerSet> {
     if let Some(server) = &spec.server {
         return Some(view.index(server).into_iter().collect());
@@ -186,7 +188,7 @@ fn allowed_servers(view: &ClusterView<'_>, spec: &ContainerSpec) -> Option<Serve
     Some(holders.map(|(index, _)| index).collect())
 }
 
-/// Why no server takes a container.
+/// Explains why the container fits on no server.
 pub(crate) fn explain_unplaced(view: &ClusterView<'_>, fleet: &Fleet<'_>, spec: &ContainerSpec) -> PlacementFailure {
     match (&spec.server, spec.address) {
         (Some(server), _) if view.index(server).is_none() => {

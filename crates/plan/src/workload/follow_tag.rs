@@ -14,13 +14,14 @@ pub fn effective_template<'a>(state: &ClusterState, job: &'a JobSpec) -> &'a Pod
     template_of(job, revision).unwrap_or(&job.template)
 }
 
-/// What an image's tag leads to in the cluster. None for a digest, and for an image that was made of a container.
+/// Returns the image to which a tag currently points in the cluster. Returns `None` for a reference by digest, and for an image
+/// that was committed from a container.
 pub fn resolve_tag<'a>(state: &'a ClusterState, image: &ImageRef) -> Option<&'a ImageRecord> {
     let record = state.images.get(&normalise(&image.name).ok()?)?;
     (!image.name.contains('@') && !record.is_internal()).then_some(record)
 }
 
-/// The tags of a job's images.
+/// Returns the image records to which the tags of a job's containers currently point.
 pub fn tagged_images<'a>(state: &'a ClusterState, job: &'a JobSpec) -> impl Iterator<Item = &'a ImageRecord> {
     effective_template(state, job).containers.iter().filter_map(|container| resolve_tag(state, &container.image))
 }
@@ -36,7 +37,8 @@ pub fn rejected_digests(state: &ClusterState, job: &JobSpec) -> Vec<String> {
     stored.chain(digests(&job.template)).filter(|digest| digests(running).all(|own| own != *digest)).cloned().collect()
 }
 
-/// The job's setting once `next` is its template. A rollback by hand rejects what it leaves, or the job would return to it at once.
+/// Returns the job's follow setting for when `next` becomes its template. A manual rollback marks the current digests as
+/// rejected; otherwise the job would upgrade to them again immediately.
 pub fn after_upgrade(state: &ClusterState, job: &JobSpec, next: &PodTemplate, rollback: bool) -> Option<Follow> {
     let follow = job.follow.clone()?;
     let mut rejected = rejected_digests(state, job);
@@ -46,7 +48,7 @@ pub fn after_upgrade(state: &ClusterState, job: &JobSpec, next: &PodTemplate, ro
     Some(Follow { rejected, ..follow })
 }
 
-/// A new image that the job should be upgraded to now. An upgrade under way is never overtaken.
+/// Returns a new image to which the job should be upgraded now. Returns `None` while another upgrade is in progress.
 pub fn pending_upgrade<'a>(state: &'a ClusterState, job: &JobSpec) -> Option<&'a ImageRecord> {
     job.follow.as_ref()?;
     let rollout = state.job_plans.get(&job.name).and_then(|plan| plan.rollout.as_ref());

@@ -1,5 +1,5 @@
-//! Workloads: what the cluster runs, whoever asked for it. A container and a job are two small specs of the same thing, instances of a
-//! template that each have an identity, and names, ports and assignments follow from that.
+//! A common view of standalone containers and jobs. Both run instances of a pod template, so DNS names, ports and assignments are
+//! derived from them in the same way.
 
 pub(crate) mod container;
 pub mod follow_tag;
@@ -18,24 +18,24 @@ use api::{
 };
 use std::{net::Ipv4Addr, sync::Arc};
 
-/// What one spec comes to. Computed when it is asked for, and stored nowhere.
+/// A job or a standalone container, together with its plan. It borrows from the cluster state and is never stored.
 #[derive(Clone, Copy)]
 pub(crate) struct Workload<'a> {
-    /// Its own name, which is that of its spec.
+    /// The name of the job or container.
     pub name: &'a Name,
     kind: WorkloadKind<'a>,
 }
 
-/// What an instance keeps of the one before it.
+/// The kind of a workload, with its spec and plan.
 #[derive(Clone, Copy)]
 enum WorkloadKind<'a> {
-    /// A container's: everything. There is one, which keeps its place, its address and its files until it is removed.
+    /// A standalone container. Its single instance keeps its server, its address and its files until it is removed.
     Container(&'a ContainerSpec, Option<&'a ContainerPlan>),
-    /// A job's: the number of its slot. Instances are replaced, elsewhere if need be.
+    /// A job. Its instances are replaced, on another server if necessary, and a replacement inherits only the slot number.
     Job(&'a JobSpec, Option<&'a JobPlan>),
 }
 
-/// What an agent is to do with an instance beside running it.
+/// The lifecycle settings that an agent applies to an instance: its power state, restart counter and stop grace period.
 #[derive(Clone, Copy)]
 pub(crate) struct Lifecycle {
     pub power: Power,
@@ -43,12 +43,12 @@ pub(crate) struct Lifecycle {
     pub grace: Option<Span>,
 }
 
-/// Where somebody wants ports.
+/// The servers on which a workload needs its published ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortScope<'a> {
-    /// On every server: a job.
+    /// On every server, as for a job.
     Everywhere,
-    /// On the server of a lone container; none while it is not chosen.
+    /// On the server of a standalone container, which is `None` until it has been chosen.
     On(Option<&'a Name>),
 }
 
@@ -61,7 +61,7 @@ impl PortScope<'_> {
     }
 }
 
-/// Everything that shall run, jobs first.
+/// Returns all workloads of the cluster: first the jobs, then the standalone containers.
 pub(crate) fn workloads(state: &ClusterState) -> impl Iterator<Item = Workload<'_>> {
     let jobs = state.jobs.iter().map(|(name, spec)| {
         let plan = state.job_plans.get(name).map(AsRef::as_ref);
@@ -75,7 +75,7 @@ pub(crate) fn workloads(state: &ClusterState) -> impl Iterator<Item = Workload<'
 }
 
 impl<'a> Workload<'a> {
-    /// Whose its instances are.
+    /// Returns the job or container as the owner of its instances.
     pub fn owner(self) -> Owner<'a> {
         match self.kind {
             WorkloadKind::Container(..) => Owner::Container(self.name),
@@ -83,7 +83,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Its instances, also those on their way out.
+    /// Returns the placements of all the workload's instances, including those that are draining or stopping.
     pub fn placements(self) -> &'a [Placement] {
         match self.kind {
             WorkloadKind::Container(_, plan) => plan.map_or(&[], |plan| plan.placement.as_slice()),
@@ -91,7 +91,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// How many instances it shall have.
+    /// Returns the desired number of instances.
     pub fn count(self) -> u32 {
         match self.kind {
             WorkloadKind::Container(..) => 1,
@@ -99,7 +99,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// How many of its instances may be restarted at a time.
+    /// Returns the number of instances that may be restarted at the same time.
     pub fn batch_size(self) -> u32 {
         match self.kind {
             WorkloadKind::Container(..) => 1,
@@ -107,7 +107,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// What its next instance is made of.
+    /// Returns the pod template in the workload's current spec.
     pub fn template(self) -> &'a Arc<PodTemplate> {
         match self.kind {
             WorkloadKind::Container(spec, _) => &spec.template,
@@ -115,7 +115,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// What this instance was made of; None when that is forgotten.
+    /// Returns the template that this instance was created from, or `None` if its revision is no longer in the job's history.
     pub fn template_of(self, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
         match self.kind {
             WorkloadKind::Container(spec, _) => Some(&spec.template),
@@ -123,13 +123,13 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Whether this is the instance of an earlier container of its name. The planner will stop it. Until then it must not get the
-    /// new container's orders, which would start a database's stopped primary again.
+    /// Whether the placement belongs to an earlier container of the same name. The planner will stop that instance. Until then it
+    /// must not get the new container's lifecycle settings, which would restart a database's stopped primary.
     pub fn is_predecessor(self, placement: &Placement) -> bool {
         matches!(self.kind, WorkloadKind::Container(spec, _) if !placement.belongs_to(spec.created))
     }
 
-    /// What an agent is told of each instance.
+    /// Returns the lifecycle settings that the agent applies to each of the workload's instances.
     pub fn lifecycle(self) -> Lifecycle {
         match self.kind {
             WorkloadKind::Container(spec, _) => Lifecycle { power: spec.power, restarts: spec.restarts, grace: spec.grace },
@@ -137,7 +137,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// The one address for all its instances.
+    /// Returns the job's virtual address, which balances over all its instances.
     pub fn vip(self) -> Option<Ipv4Addr> {
         match self.kind {
             WorkloadKind::Container(..) => None,
@@ -145,7 +145,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// What its instances offer to others.
+    /// Returns the discovery services and checks that the workload's instances offer.
     pub fn offers(self) -> &'a Offers {
         match self.kind {
             WorkloadKind::Container(spec, _) => &spec.offers,
@@ -153,13 +153,13 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// The name of an instance in DNS beside the workload's; None when it is the only one there can be.
+    /// Returns the DNS name of one instance of a job, such as `web-1.web`. Returns `None` for a standalone container.
     pub fn instance_dns_name(self, placement: &Placement) -> Option<String> {
         let job = self.name;
         matches!(self.kind, WorkloadKind::Job(..)).then(|| format!("{job}-{}.{job}", placement.slot))
     }
 
-    /// Where its published ports are.
+    /// Returns the servers on which the workload's ports are published.
     pub fn port_scope(self) -> PortScope<'a> {
         match self.kind {
             WorkloadKind::Container(spec, plan) => {
@@ -170,7 +170,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    /// Those that none of its instances may share a server with.
+    /// Returns the jobs and containers that this workload's instances must not share a server with.
     pub fn avoids(self) -> &'a [Name] {
         match self.kind {
             WorkloadKind::Container(spec, _) => &spec.avoid,

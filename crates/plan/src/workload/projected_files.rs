@@ -1,4 +1,4 @@
-//! Files that containers are given: which nouns they are made of, and who is given what.
+//! Projected files: resolves the configs and secrets that templates mount as files, and finds the workloads that use a resource.
 
 use crate::{resource, workload::template::template_of};
 use api::{
@@ -21,7 +21,7 @@ fn text(record: &Record) -> Option<ProjectedText> {
     }
 }
 
-/// What the files of these templates are made of, as it is now.
+/// Returns the current content of every projected file that these templates use.
 pub(crate) fn contents<'a>(
     state: &ClusterState,
     templates: impl Iterator<Item = &'a Arc<PodTemplate>>,
@@ -37,18 +37,19 @@ pub(crate) fn contents<'a>(
     templates.flat_map(|template| sources(template)).filter_map(given).collect()
 }
 
-/// The nouns that a template names.
+/// Returns the configs, secrets and networks that a template refers to.
 fn referenced_resources(template: &PodTemplate) -> impl Iterator<Item = (Kind, &Name)> {
     let networks = template.attachments.iter().map(|attachment| (Kind::Network, &attachment.network));
     sources(template).filter_map(Source::resource).chain(networks)
 }
 
-/// What a template names and is not there.
+/// Returns the first resource that a template refers to but that does not exist.
 pub fn missing_resource<'a>(state: &ClusterState, template: &'a PodTemplate) -> Option<(Kind, &'a Name)> {
     referenced_resources(template).find(|(kind, name)| state.records.get(*kind, name).is_none())
 }
 
-/// Containers, jobs and rules that name this noun: with what they are to be, or with what still runs of them.
+/// Returns the containers, jobs and rules that refer to this resource, either in their spec or in an older revision that is still
+/// running.
 pub fn resource_users(state: &ClusterState, kind: Kind, name: &Name) -> Vec<Name> {
     let is_inside = |volume: &str| {
         Kind::SHARED.contains(&kind)

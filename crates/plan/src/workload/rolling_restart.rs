@@ -1,12 +1,12 @@
-//! Instances of a job take turns when changed files restart them, so that the job keeps answering.
+//! Restarts a job's instances in batches when their projected files change, so that the job stays available.
 
 use crate::workload::{Workload, projected_files};
 use api::{ClusterState, InstanceId, cluster::server::Liveness, plan::Wanted, report::InstanceReport};
 use std::collections::BTreeSet;
 
-/// The instances that run on with their old files for now. As many restart at a time as in an upgrade.
+/// Returns the instances that must keep running with their old files for now. The batch size is the same as for an upgrade.
 ///
-/// Every slot that does not answer uses up a turn, so a change that breaks the first batch reaches no other instance.
+/// Every slot that is not ready counts against the batch, so a change that breaks the first batch reaches no other instance.
 pub(crate) fn deferred_restarts(state: &ClusterState, workload: Workload<'_>) -> BTreeSet<InstanceId> {
     let wanted = workload.placements().iter().filter(|one| one.wanted == Wanted::Run);
     let alive = wanted.filter(|one| state.liveness(&one.server) == Liveness::Alive);

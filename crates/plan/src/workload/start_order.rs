@@ -1,4 +1,5 @@
-//! Order: instances are placed when what has to come first is there.
+//! Start-order dependencies: an instance is placed only once the containers and jobs in its template's `after` list meet their
+//! conditions.
 
 use crate::{
     planner::cluster_view::{ClusterView, ObservedState},
@@ -12,12 +13,12 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// The first that a template waits for and that is not there yet.
+/// Returns the template's first dependency whose condition is not met yet.
 pub(crate) fn unmet_dependency<'t>(view: &ClusterView<'_>, template: &'t PodTemplate) -> Option<&'t StartDependency> {
     template.after.iter().find(|after| !is_met(view, after))
 }
 
-/// Why it waits.
+/// Explains why an instance is waiting for this dependency.
 pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) -> String {
     let name = &after.name;
     let known = view.state.containers.contains_key(name) || view.state.jobs.contains_key(name);
@@ -28,12 +29,13 @@ pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) ->
     if known { after.reason("it") } else { format!("it comes after {name}, which is not there") }
 }
 
-/// Whether something that a template waits for will not come by itself.
+/// Whether the template depends on a container that has ended without meeting its condition, so that waiting will not help.
 pub fn is_stuck(state: &ClusterState, template: &PodTemplate) -> bool {
     template.after.iter().any(|after| failed_dependency(state, after).is_some())
 }
 
-/// How a container ended that is waited for and is not started again. A job replaces what ends.
+/// Returns the report of a dependency that has ended without meeting its condition and will not be restarted. Only containers are
+/// considered, because a job replaces instances that end.
 fn failed_dependency<'s>(state: &'s ClusterState, after: &StartDependency) -> Option<&'s InstanceReport> {
     let spec = state.containers.get(&after.name)?;
     let placement = state.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
@@ -46,13 +48,13 @@ fn failed_dependency<'s>(state: &'s ClusterState, after: &StartDependency) -> Op
     (!is_met).then_some(report)
 }
 
-/// The circle that would close if `name` came after what this template says: `web, db, web`.
+/// Returns the dependency cycle that would result if `name` had this template, formatted like `web, db, web`.
 pub fn dependency_cycle(state: &ClusterState, name: &Name, template: &PodTemplate) -> Option<String> {
     let of = |name: &Name| {
         let job = state.jobs.get(name).map(|spec| &spec.template);
         job.or_else(|| state.containers.get(name).map(|spec| &spec.template))
     };
-    // Each with the way that led to it.
+    // Depth-first search. Each stack entry is the path of dependencies that reached it.
     let mut open: Vec<Vec<&Name>> = template.after.iter().map(|after| vec![&after.name]).collect();
     let mut seen = BTreeSet::new();
     while let Some(way) = open.pop() {
@@ -68,7 +70,7 @@ pub fn dependency_cycle(state: &ClusterState, name: &Name, template: &PodTemplat
     None
 }
 
-/// Containers and jobs that come after this one.
+/// Returns the containers and jobs that depend on `name` for their start order.
 pub fn dependants(state: &ClusterState, name: &Name) -> Vec<Name> {
     let follows = |template: &PodTemplate| template.after.iter().any(|after| after.name == *name);
     let lone = state.containers.iter().filter(|(_, spec)| follows(&spec.template)).map(|(name, _)| name);

@@ -1,5 +1,5 @@
-//! What a draining instance waits for before its agent may stop it. The manager does the waiting, and records the result in
-//! [`Snapshot::withdrawn`].
+//! Computes what a draining instance must wait for before its agent may stop it: its removal from DNS, load balancers and service
+//! discovery. The manager does the waiting, and records the result in [`Snapshot::withdrawn`].
 
 use crate::{
     network::dns_names::address,
@@ -14,40 +14,43 @@ use api::{
 };
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// The longest wait until all servers have applied the withdrawal from a frontend. With [`WATCHER_DELAY`] it fits into the default
-/// drain timeout.
+/// The timeout for all servers to remove an instance from a frontend, such as a load balancer or a published port. Together with
+/// [`WATCHER_DELAY`] it fits into the default drain timeout.
 const FRONTEND_TIMEOUT: Span = Span::seconds(6);
-/// The same for a job without a frontend, which a stuck balancer of another job must not delay for long.
+/// The timeout for all servers to remove an instance from DNS, for a job without a frontend. It is short, so that a stuck load
+/// balancer of another job does not delay the drain for long.
 const NAMES_TIMEOUT: Span = Span::seconds(1);
-/// A resolver may keep an answer of the cluster's DNS for a second. The rest is for the connection that follows.
+/// The time for which clients may still use an address that was removed from DNS. A resolver may cache an answer for one second,
+/// and the rest allows for the connection that follows.
 const DNS_DELAY: Span = Span::millis(1_250);
-/// Traefik applies a change of the catalog up to 2 s late, because it pauses for that long after each one. Nginx rounds the age of a DNS
-/// answer to whole seconds, so it also keeps one for up to 2 s.
+/// The time for which a proxy that watches the catalog or DNS may still use a removed address. Traefik applies a catalog change
+/// up to 2 s late, because it pauses for that long after each one. Nginx rounds the age of a DNS answer to whole seconds, so it
+/// also keeps one for up to 2 s.
 const WATCHER_DELAY: Span = Span::seconds(3);
 
-/// Instances of one job that have begun to drain.
+/// The removal from traffic of one job's instances that have started to drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
-    /// The instances.
+    /// The ids of the draining instances.
     pub instances: Vec<InstanceId>,
-    /// Their addresses.
+    /// The addresses of the draining instances.
     pub addresses: BTreeSet<Ipv4Addr>,
-    /// The services that must no longer list these addresses.
+    /// The discovery services that must no longer list these addresses.
     pub services: Vec<Name>,
-    /// The longest wait until servers and discovery have applied the change.
+    /// The timeout for the servers and service discovery to apply the removal.
     pub timeout: Span,
-    /// The time after that in which clients may still use the addresses.
+    /// The additional time to wait after the removal is applied, because clients may still use the addresses.
     pub delay: Span,
 }
 
-/// The withdrawals of all draining instances that are not among the `known` ones.
+/// Returns one withdrawal for each job that has draining instances which are not in `known`.
 pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
     let of_job = |(name, plan): (&Name, &std::sync::Arc<JobPlan>)| {
         let draining: Vec<_> =
             plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && !known.contains(&one.id)).collect();
         let spec = state.jobs.get(name).filter(|_| !draining.is_empty())?;
         let has_frontend = has_frontend(state, spec, plan);
-        // Such a slot is out of service until its old instance has stopped.
+        // A slot with data stops its old instance first, so it is out of service until that has stopped.
         let stops_first = |old: &&Placement| {
             let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
             has_data
@@ -77,21 +80,22 @@ fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Op
     address(state, template_of(spec, placement.revision)?, placement)
 }
 
-/// Whether more than its DNS name leads to a job: a site, a load balancer, a published port, a virtual address or a service.
+/// Whether clients can reach a job by more than its DNS name: through a site, a load balancer, a published port, a virtual
+/// address or a discovery service.
 pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
     if !spec.template.publish.is_empty() || spec.vip.is_some() || !spec.offers.services.is_empty() {
         return true;
     }
     let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();
     let resolver = Resolver::new(state);
-    // A backend has no members while the job's only instance drains, so its text is compared too.
+    // A backend has no members while the job's only instance drains, so the names in the backend are compared too.
     backends::all(state).any(|backend| {
         let mut addresses = resolver.members(&backend).into_iter().filter_map(|member| member.address());
         may_name(&backend.to_string(), spec) || addresses.any(|at| own.contains(at.ip()))
     })
 }
 
-/// Whether a balancer may follow the job by itself: through the catalog of an endpoint, or through DNS.
+/// Whether a proxy may track the job's instances by itself, through a discovery endpoint's catalog or through DNS.
 fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
     let is_in_catalog = !spec.offers.services.is_empty() && state.records.of_kind(Kind::Endpoint).next().is_some();
     let resolver = Resolver::new(state);
@@ -99,7 +103,8 @@ fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
     is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.target, spec))
 }
 
-/// Whether a label of a backend, such as `web.internal:80` or `job:web=2`, is the job's name or one of its aliases. A false match costs only a longer drain.
+/// Whether any part of a backend such as `web.internal:80` or `job:web=2` is the job's name or one of its aliases. A false match
+/// only makes the drain longer.
 fn may_name(backend: &str, spec: &JobSpec) -> bool {
     let template = &spec.template;
     let aliases = template.naming.aliases.iter().chain(template.attachments.iter().flat_map(|network| &network.aliases));

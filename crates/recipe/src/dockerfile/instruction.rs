@@ -1,186 +1,178 @@
-//! Instructions as values: understood, but with their variables not yet expanded.
+//! Parsed Dockerfile instructions, with their variables not yet expanded.
 
 use crate::lexer::heredoc::Heredoc;
 use serde::{Deserialize, Serialize};
 
-/// An instruction, and where it stands.
+/// An instruction with its position in the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instruction {
-    /// Number of its first line, from 1.
+    /// The number of the instruction's first line, counted from 1.
     pub first: u32,
-    /// Number of its last line.
+    /// The number of the instruction's last line.
     pub last: u32,
-    /// As written, with comments, continuation lines and heredocs.
+    /// The source text, including comments, continuation lines and heredocs.
     pub text: String,
-    /// What it says.
+    /// The kind of instruction and its arguments.
     pub verb: Verb,
 }
 
-/// What an instruction says. Texts are as written, with quotes and variables in them.
+/// The kind of an instruction, with its arguments. Strings still contain their quotes and unexpanded variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verb {
-    /// Files from the context, archives of it unpacked, or from elsewhere.
+    /// `ADD`: copies files from the context and unpacks its archives, or downloads files.
     Add(AddInstruction),
-    /// Variables of the build.
+    /// `ARG`: declares build arguments.
     Arg(Vec<Argument>),
-    /// What runs when nothing else is said.
+    /// `CMD`: sets the default command.
     Cmd(CommandLine),
-    /// Files from the context, a stage or an image.
+    /// `COPY`: copies files from the context, a stage or an image.
     Copy(CopyInstruction),
-    /// What runs.
+    /// `ENTRYPOINT`: sets the program that the container runs.
     Entrypoint(CommandLine),
-    /// Variables that stay in the image.
+    /// `ENV`: sets environment variables that are stored in the image.
     Env(Vec<Pair>),
-    /// Ports it listens on.
+    /// `EXPOSE`: declares the ports that the container listens on.
     Expose(Vec<String>),
-    /// How its health is found out.
+    /// `HEALTHCHECK`: sets or disables the image's health check.
     Healthcheck(Healthcheck),
-    /// Labels.
+    /// `LABEL`: sets labels on the image.
     Label(Vec<Pair>),
-    /// Who made it.
+    /// `MAINTAINER`: sets the image's author.
     Maintainer(String),
-    /// An instruction for those who build on the image.
+    /// `ONBUILD`: stores an instruction that runs when another build uses this image as its base.
     Onbuild(String),
-    /// A command whose changes become a layer.
+    /// `RUN`: runs a command and stores its changes as a layer.
     Run(RunInstruction),
-    /// What runs commands that are no JSON list.
+    /// `SHELL`: sets the shell for commands that are not written as a JSON list.
     Shell(Vec<String>),
-    /// What asks it to stop.
+    /// `STOPSIGNAL`: sets the signal that stops the container.
     StopSignal(String),
-    /// Whom later commands run as.
+    /// `USER`: sets the user that later commands run as.
     User(String),
-    /// Directories that outlive the container.
+    /// `VOLUME`: declares directories that outlive the container.
     Volume(Vec<String>),
-    /// Where later commands run.
+    /// `WORKDIR`: sets the working directory of later commands.
     Workdir(String),
 }
 
-/// A name and its value.
+/// One `name=value` pair of `ENV` or `LABEL`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair {
-    /// Left of the `=`.
     pub name: String,
-    /// Right of it.
     pub value: String,
-    /// Written as `ENV name value`, without a `=`.
+    /// Whether the pair was written in the legacy form `ENV name value`, without `=`.
     pub legacy: bool,
 }
 
-/// A variable of the build.
+/// A build argument that is declared with `ARG`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Argument {
-    /// Its name.
     pub name: String,
-    /// What it is when nobody says otherwise.
+    /// The value to use when `--build-arg` does not set one.
     pub default: Option<String>,
 }
 
-/// A command in one of its two forms.
+/// A command in exec form or shell form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CommandLine {
-    /// Words, run as they are.
+    /// Exec form: a program and its arguments, run without a shell.
     Exec(Vec<String>),
-    /// Text for the shell.
+    /// Shell form: a command line that is passed to the shell.
     Shell(String),
 }
 
-/// `RUN`.
+/// A parsed `RUN` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunInstruction {
-    /// What runs.
     pub line: CommandLine,
-    /// Text below it.
+    /// The heredocs that follow the instruction.
     pub heredocs: Vec<Heredoc>,
-    /// `--mount`, as written; see [`crate::mount`].
+    /// The unparsed values of the `--mount` flags; see [`crate::mount`].
     pub mounts: Vec<String>,
-    /// `--network`.
+    /// The value of `--network`.
     pub network: Network,
 }
 
-/// What a command can reach.
+/// The network mode of a `RUN` command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Network {
-    /// What the builder gives to every command.
+    /// The builder's default network.
     #[default]
     Default,
-    /// Nothing.
+    /// No network access.
     None,
     /// The server's own network.
     Host,
 }
 
-/// What `COPY` and `ADD` have in common.
+/// The arguments that `COPY` and `ADD` have in common.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Files {
-    /// Paths and patterns, in order; for `ADD` also URLs.
+    /// The source paths and patterns, in order. `ADD` also accepts URLs.
     pub sources: Vec<String>,
-    /// Files that stand below the instruction. They come after the sources.
+    /// The heredoc files, which are copied after the sources.
     pub inline: Vec<Heredoc>,
-    /// Where to.
+    /// The destination path.
     pub to: String,
-    /// `--chown`.
+    /// The value of `--chown`.
     pub owner: Option<String>,
-    /// `--chmod`.
+    /// The value of `--chmod`.
     pub mode: Option<String>,
-    /// `--link`.
+    /// Whether `--link` is set.
     pub link: bool,
-    /// `--exclude`, each.
+    /// The values of all `--exclude` flags.
     pub excludes: Vec<String>,
 }
 
-/// `COPY`.
+/// A parsed `COPY` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyInstruction {
-    /// What and where to.
     pub files: Files,
-    /// `--from`: a stage or an image, instead of the context.
+    /// The value of `--from`: a stage or image to copy from instead of the context.
     pub from: Option<String>,
-    /// `--parents`: directories of the sources are kept.
+    /// Whether `--parents` is set, which preserves the parent directories of the sources.
     pub parents: bool,
 }
 
-/// `ADD`.
+/// A parsed `ADD` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddInstruction {
-    /// What and where to.
     pub files: Files,
-    /// `--checksum` of the one URL.
+    /// The value of `--checksum`, which requires a single URL as the source.
     pub checksum: Option<String>,
-    /// `--keep-git-dir`.
+    /// The value of `--keep-git-dir`.
     pub keep_git_dir: Option<bool>,
-    /// `--unpack`: archives are unpacked; local ones are unless it says no, others are not unless it says yes.
+    /// The value of `--unpack`. By default, local archives are unpacked and downloaded ones are not.
     pub unpack: Option<bool>,
 }
 
-/// `HEALTHCHECK`.
+/// A parsed `HEALTHCHECK` instruction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Healthcheck {
-    /// Whatever the base said, there is none.
+    /// Disables the health check, including one inherited from the base image.
     None,
-    /// A command that exits with 0 when all is well.
+    /// A command that exits with 0 when the container is healthy.
     Command {
-        /// What runs.
         line: CommandLine,
-        /// How often, and how long.
         times: HealthcheckTiming,
     },
 }
 
-/// How often a check is made, and how long it may take, in nanoseconds as image configurations have it; 0 where nothing was said.
+/// The timing options of `HEALTHCHECK`. Durations are in nanoseconds, as in image configurations, and 0 means unset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthcheckTiming {
-    /// Between two checks.
+    /// The time between two checks.
     pub interval: u64,
-    /// Of one check.
+    /// The timeout for one check.
     pub timeout: u64,
-    /// After the start, in which failures do not count.
+    /// The time after the container starts during which failures do not count.
     pub start_period: u64,
-    /// Between two checks in that time.
+    /// The time between two checks during the start period.
     pub start_interval: u64,
-    /// Failures in a row that make it unhealthy.
+    /// The number of consecutive failures after which the container is unhealthy.
     pub retries: u32,
 }

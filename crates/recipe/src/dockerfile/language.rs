@@ -1,4 +1,4 @@
-//! Which of the two languages a file is written in.
+//! Detects whether a build file is a Dockerfile or a Flockport recipe.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -7,16 +7,15 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Docker's.
+    /// Docker's Dockerfile language.
     #[default]
     Dockerfile,
-    /// Our own.
+    /// Roost's own language, the Flockport recipe.
     Recipe,
 }
 
 impl Kind {
-    /// By the file's name, which may have directories before it: `Recipe` and `*.recipe` are recipes, everything else is a
-    /// Dockerfile.
+    /// Detects the language from a file name or path. `Recipe` and `*.recipe` are recipes, and any other file is a Dockerfile.
     pub fn from_file_name(name: &str) -> Self {
         let name = name.rsplit('/').next().unwrap_or_default();
         if name == "Recipe" || name.ends_with(".recipe") { Self::Recipe } else { Self::Dockerfile }

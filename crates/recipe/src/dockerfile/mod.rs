@@ -1,4 +1,4 @@
-//! A file as a whole: global arguments, and one section for each `FROM`.
+//! A parsed Dockerfile: its global arguments, and one section for each `FROM`.
 
 pub mod instruction;
 pub(crate) mod language;
@@ -19,45 +19,45 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Most sections of a file: several times what the largest projects have.
+/// The maximum number of sections (stages) in a file. The largest real projects use a fraction of this.
 pub const MAX_SECTIONS: usize = 256;
 
-/// Most instructions of a file; each may become a layer, and kernels stack a few hundred.
+/// The maximum number of instructions in a file. Each may become a layer, and the kernel can only stack a few hundred layers.
 pub const MAX_INSTRUCTIONS: usize = 10_000;
 
-/// A file, understood; its variables are not yet expanded.
+/// A parsed Dockerfile or compiled recipe, with its variables not yet expanded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dockerfile {
-    /// Which language it was written in.
+    /// The language that the file was written in.
     pub kind: Kind,
-    /// What escapes a character.
+    /// The escape character: a backslash, or a backtick if `# escape=` selects it.
     pub escape: char,
-    /// `# syntax=`: kept, but nothing is fetched because of it.
+    /// The value of the `# syntax=` directive. It is recorded, but no frontend is fetched.
     pub syntax: Option<String>,
-    /// `# check=`: kept.
+    /// The value of the `# check=` directive. It is recorded but has no effect.
     pub check: Option<String>,
-    /// `ARG` before the first `FROM`.
+    /// The `ARG` instructions before the first `FROM`.
     pub globals: Vec<Instruction>,
-    /// At least one.
+    /// One section for each `FROM`. Never empty.
     pub sections: Vec<Section>,
 }
 
-/// A `FROM` and what follows it.
+/// A `FROM` instruction and the instructions up to the next `FROM`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Section {
-    /// Number of the first line of its `FROM`.
+    /// The number of the first line of the `FROM` instruction.
     pub first: u32,
-    /// Number of the last line of its `FROM`.
+    /// The number of the last line of the `FROM` instruction.
     pub last: u32,
-    /// Its `FROM`, as written.
+    /// The source text of the `FROM` instruction.
     pub text: String,
-    /// What it begins from.
+    /// The parsed `FROM` instruction.
     pub opening: FromInstruction,
-    /// What follows.
+    /// The instructions after the `FROM`.
     pub instructions: Vec<Instruction>,
 }
 
-/// Reads a Dockerfile.
+/// Parses a Dockerfile.
 pub fn parse(text: &str) -> Result<Dockerfile, Error> {
     let lines = lines::read(Kind::Dockerfile, text)?;
     let mut file = Dockerfile::empty(Kind::Dockerfile, &lines);
@@ -69,18 +69,18 @@ pub fn parse(text: &str) -> Result<Dockerfile, Error> {
 }
 
 impl Dockerfile {
-    /// A file without instructions.
+    /// Creates a file that has the parser directives of `lines` and no instructions yet.
     pub(crate) fn empty(kind: Kind, lines: &lines::Lines) -> Self {
         let (syntax, check) = (lines.syntax.clone(), lines.check.clone());
         Self { kind, escape: lines.escape, syntax, check, globals: Vec::new(), sections: Vec::new() }
     }
 
-    /// A place in this file.
+    /// Returns the location of `line` in this file, for error messages.
     pub(crate) const fn location(&self, line: u32) -> Location {
         Location::Line(self.kind, line)
     }
 
-    /// Adds what a line says.
+    /// Appends a parsed line. A `FROM` starts a new section, and an `ARG` before the first `FROM` becomes a global argument.
     pub(crate) fn push_line(&mut self, line: Line, parsed: ParsedLine) -> Result<(), Error> {
         let location = self.location(line.first);
         let Line { first, last, text, source, .. } = line;
@@ -109,7 +109,7 @@ impl Dockerfile {
         Ok(())
     }
 
-    /// Judges the file as a whole.
+    /// Checks that the file has a `FROM` and that its stage names are unique.
     pub(crate) fn validate(self) -> Result<Self, Error> {
         if self.sections.is_empty() {
             return Err(Location::File(self.kind).error(Problem::NoFrom));

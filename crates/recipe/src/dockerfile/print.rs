@@ -1,4 +1,4 @@
-//! Instructions as text again: one line each, heredocs below. What is read from it is the same.
+//! Prints instructions as Dockerfile text, one line each with heredocs below. Parsing the output gives the same instructions.
 
 use crate::{
     dockerfile::{
@@ -48,7 +48,7 @@ fn format_from(section: &Section, escape: char) -> String {
     line.text
 }
 
-/// An instruction as text.
+/// Formats an instruction as Dockerfile text.
 pub fn format_instruction(verb: &Verb, escape: char) -> String {
     let simple = |name: &str, words: &[String]| {
         let mut line = LineBuilder::new(name, escape);
@@ -76,7 +76,7 @@ pub fn format_instruction(verb: &Verb, escape: char) -> String {
     }
 }
 
-/// A line that is being written.
+/// A builder for the text of one instruction.
 struct LineBuilder {
     text: String,
     escape: char,
@@ -92,7 +92,7 @@ impl LineBuilder {
         self.text.push_str(word);
     }
 
-    /// What follows the flags. If it looks like one, `--` says that it is none.
+    /// Appends the text that follows the flags. If it looks like a flag, `--` is inserted before it.
     fn rest(&mut self, text: &str) {
         if text.starts_with("--") {
             self.word("--");
@@ -100,7 +100,7 @@ impl LineBuilder {
         self.word(text);
     }
 
-    /// `--name=value`, quoted if it must be.
+    /// Appends `--name=value`, and escapes special characters in the value.
     fn flag(&mut self, name: &str, value: &str) {
         let mut quoted = String::new();
         let special = |c: char| matches!(c, '"' | '\'') || c.is_whitespace() || c == self.escape;
@@ -127,13 +127,13 @@ impl LineBuilder {
 
     fn heredocs(&mut self, heredocs: &[Heredoc]) {
         for heredoc in heredocs {
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(self.text, "\n{}{}", heredoc.content, heredoc.name);
         }
     }
 }
 
-/// Words as a JSON list.
+/// Formats `words` as a JSON list.
 fn format_list(words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(|word| serde_json::Value::from(word.as_str()).to_string()).collect();
     format!("[{}]", words.join(", "))
@@ -150,7 +150,8 @@ fn format_argument(argument: &Argument) -> String {
     argument.default.as_ref().map_or_else(|| argument.name.clone(), |default| format!("{}={default}", argument.name))
 }
 
-/// The second blank is for a name that ends in the escape character, which would take the first to itself.
+/// Formats a name and value. The legacy form gets two spaces, because a name that ends in the escape character would escape the
+/// first.
 fn format_pair(pair: &Pair) -> String {
     format!("{}{}{}", pair.name, if pair.legacy { "  " } else { "=" }, pair.value)
 }
@@ -183,7 +184,8 @@ fn format_add(adding: &AddInstruction, escape: char) -> String {
     format_files(line, &adding.files)
 }
 
-/// As words if they are some, else as a JSON list. Heredocs need words, and sources beside them are words already.
+/// Formats the flags and paths of `COPY` or `ADD`. Paths are written as plain words if possible, and otherwise as a JSON list.
+/// Heredocs require the plain form, and any sources that accompany them are already plain words.
 fn format_files(mut line: LineBuilder, files: &Files) -> String {
     line.option("chown", files.owner.as_ref());
     line.option("chmod", files.mode.as_ref());
@@ -192,7 +194,7 @@ fn format_files(mut line: LineBuilder, files: &Files) -> String {
     let all: Vec<String> = files.sources.iter().chain([&files.to]).cloned().collect();
     let words = !files.inline.is_empty() || all.iter().all(|word| is_word(word));
     if words {
-        // Heredocs first, so that no quote in a source surrounds them.
+        // Write the heredocs first, so that a quote in a source cannot enclose them.
         let words: Vec<String> = files.inline.iter().map(format_marker).chain(all).collect();
         line.rest(&words.join(" "));
     } else {
@@ -208,7 +210,7 @@ fn is_word(text: &str) -> bool {
         && !text.starts_with('[')
 }
 
-/// `<<name`, with quotes or escapes where the name needs them.
+/// Formats a heredoc's marker (`<<name`), with quotes or escapes where needed.
 fn format_marker(heredoc: &Heredoc) -> String {
     let mut word = String::from(if heredoc.chomp { "<<-" } else { "<<" });
     let name: String =

@@ -1,4 +1,4 @@
-//! `COPY` and `ADD`: what, where to, and how.
+//! Evaluates `COPY` and `ADD`: their sources, destination and options.
 
 use super::StageState;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     value::mode::Mode,
 };
 
-/// What a fetched file is called when its URL has no name.
+/// The file name for a download whose URL has no file name.
 const DEFAULT_DOWNLOAD_NAME: &str = "__unnamed__";
 
 impl StageState {
@@ -87,7 +87,8 @@ impl StageState {
     }
 }
 
-/// A source below its origin's root. With `--parents`, `/./` says below which directory directories are kept.
+/// Resolves a source relative to its origin's root. With `--parents`, `/./` marks the directory below which the directory
+/// structure is preserved.
 fn resolve_source(instruction: &'static str, from: &Origin, text: &str, parents: bool) -> Result<Source, Problem> {
     let inside = |text: &str| match from {
         Origin::Context => resolve_in_context(instruction, text),
@@ -102,7 +103,8 @@ fn resolve_source(instruction: &'static str, from: &Origin, text: &str, parents:
     Ok(Source { path, keep_below })
 }
 
-/// A repository, if the source is one: `git://…`, `ssh://…`, `git@host:…`, or `https://….git`; behind `#` a reference and a directory.
+/// Parses a source as a Git repository (`git://…`, `ssh://…`, `git@host:…` or `https://….git`), with an optional
+/// `#reference:directory`. Returns `None` for other sources.
 fn parse_repository(text: &str, adding: &AddInstruction, checksum: Option<&String>) -> Option<Result<Repository, Problem>> {
     let (url, fragment) = text.split_once('#').unwrap_or((text, ""));
     let http = url.starts_with("http://") || url.starts_with("https://");
@@ -135,7 +137,7 @@ fn parse_sha256(text: String) -> Result<String, Problem> {
     if right { Ok(text.to_ascii_lowercase()) } else { Err(Problem::Checksum { text }) }
 }
 
-/// The last part of a URL's path, without what is escaped.
+/// Returns the last segment of a URL's path, percent-decoded.
 fn file_name(url: &str) -> String {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let path = rest.split(['?', '#']).next().unwrap_or_default();
@@ -144,7 +146,7 @@ fn file_name(url: &str) -> String {
     if matches!(name, "" | "." | "..") || name.contains('\0') { DEFAULT_DOWNLOAD_NAME.to_owned() } else { name.to_owned() }
 }
 
-/// `%20` and its like resolved; what is no text afterwards stays as it is.
+/// Decodes escapes such as `%20`. Returns `text` unchanged if the result is not valid UTF-8.
 fn percent_decode(text: &str) -> String {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();

@@ -1,4 +1,4 @@
-//! Instructions that change nothing but the configuration, and `WORKDIR`.
+//! Evaluates `WORKDIR`, and the instructions that only change the image configuration.
 
 use super::{DEFAULT_SHELL, StageState};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 use api::spec::limits::{ENV_ENTRIES, ENV_VALUE};
 
-/// What one port counts for, in bytes.
+/// The number of bytes that one exposed port counts against the stage's total size limit.
 const BYTES_PER_PORT: usize = 16;
 
 impl StageState {
@@ -53,7 +53,7 @@ impl StageState {
         Ok(())
     }
 
-    /// Words as they are, or the shell with the text.
+    /// Returns a command's argument vector: exec form as it is, and shell form wrapped in the shell.
     pub(super) fn argv(&self, line: &CommandLine) -> Vec<String> {
         match line {
             CommandLine::Exec(words) => words.clone(),
@@ -68,7 +68,7 @@ impl StageState {
         argv
     }
 
-    /// All names and values of a line, expanded before the first of them is set.
+    /// Expands all names and values of one instruction before any of them is set.
     fn expand_pairs(&mut self, pairs: &[Pair]) -> Result<Vec<(String, String)>, Problem> {
         let expand = |pair: &Pair| Ok((self.expand(&pair.name)?, self.expand(&pair.value)?));
         pairs.iter().map(expand).collect()
@@ -88,7 +88,8 @@ impl StageState {
         if self.config.env.len() > ENV_ENTRIES { Err(Problem::TooManyVariables { max: ENV_ENTRIES }) } else { Ok(()) }
     }
 
-    /// What was passed wins over the default, and that over what stands before the first `FROM`.
+    /// Declares a build argument. Its value comes from `--build-arg`, else from its default, else from the global argument of the
+    /// same name.
     fn declare_arg(&mut self, argument: &Argument) -> Result<(), Problem> {
         let name = &argument.name;
         let value = match (self.scope.build_args.get(name), &argument.default) {
@@ -99,7 +100,7 @@ impl StageState {
         if let Some(size) = value.as_ref().map(String::len).filter(|size| *size > ENV_VALUE) {
             return Err(Problem::TooLong { what: "ARG", size, max: ENV_VALUE });
         }
-        // Declared again without a value, it keeps the one it has.
+        // An argument that is redeclared without a value keeps its previous value.
         let old = self.arguments.remove(name).flatten();
         self.arguments.insert(name.clone(), value.or(old));
         if self.arguments.len() > ENV_ENTRIES { Err(Problem::TooManyVariables { max: ENV_ENTRIES }) } else { Ok(()) }
@@ -110,7 +111,7 @@ impl StageState {
             let expanded = expand::words(word, self.scope.escape, &|name| self.variable(name))?;
             for word in expanded {
                 let ports = port::parse_ports(&word)?;
-                // A range is short to write and long to hold.
+                // A short port range can expand to thousands of entries, so count them against the size limit.
                 self.count_expanded_bytes(ports.numbers.len() * BYTES_PER_PORT)?;
                 self.config.exposed_ports.extend(ports.config_keys());
             }
@@ -118,7 +119,7 @@ impl StageState {
         Ok(())
     }
 
-    /// Relative to the directory so far. The root is always there, and need not be made.
+    /// Evaluates `WORKDIR`, relative to the current working directory. The root always exists, so it needs no layer.
     pub(super) fn evaluate_workdir(&mut self, path: &str) -> Result<Effect, Problem> {
         let path = self.expand_non_empty("WORKDIR", path)?;
         let path = path::clean(&path::resolve(&self.config.working_dir, &path));

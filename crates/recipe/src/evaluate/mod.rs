@@ -1,7 +1,7 @@
-//! A stage that is being built: the configuration so far, and what the next instruction does to it.
+//! Evaluates the instructions of a stage, and tracks the image configuration that they produce.
 //!
-//! The environment of a base image is known only once it has been pulled. So the evaluation is a state that is given the base's
-//! configuration, and then one instruction after the other.
+//! A base image's environment is only known after the image is pulled. Evaluation is therefore incremental: it starts from the
+//! base's configuration and processes one instruction at a time.
 
 mod files;
 mod metadata;
@@ -19,32 +19,32 @@ use crate::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What runs commands when no `SHELL` says otherwise.
+/// The shell for commands in shell form, unless `SHELL` sets another.
 pub const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
-/// Where programs are looked for when the base does not say.
+/// The value of `PATH` if the base image does not set one.
 pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// A stage that is being built.
+/// The evaluation state of a stage that is being built.
 #[derive(Clone, Debug)]
 pub struct StageState {
     scope: Arc<Scope>,
     stage: StageId,
     config: Config,
     author: Option<String>,
-    /// Variables of the configuration, for looking up.
+    /// The environment variables of `config`, indexed by name.
     variables: BTreeMap<String, String>,
-    /// Arguments of the build, declared in this stage or in one it is based on.
+    /// The build arguments that this stage or one of its base stages declared.
     arguments: BTreeMap<String, Option<String>>,
-    /// `CMD` was set here, and not below: an `ENTRYPOINT` leaves it alone.
+    /// Whether this stage set `CMD` itself. `ENTRYPOINT` only clears an inherited `CMD`.
     has_cmd: bool,
     instructions: Vec<Instruction>,
     expanded_bytes: usize,
 }
 
 impl StageState {
-    /// Begins a stage on an image with this configuration, or on nothing, with the default one. What its `ONBUILD` says is
-    /// understood, and becomes the first instructions.
+    /// Starts a stage from its base image's configuration, or from the default configuration for `scratch`. The base's `ONBUILD`
+    /// triggers become the first instructions.
     pub fn from_config(plan: &Plan, stage: &Stage, base: Config) -> Result<Self, Error> {
         let mut state = Self {
             scope: Arc::clone(&plan.scope),
@@ -61,7 +61,7 @@ impl StageState {
         Ok(state)
     }
 
-    /// Begins a stage on another, which is complete.
+    /// Starts a stage from the final state of its base stage.
     pub fn from_stage(plan: &Plan, stage: &Stage, base: &Self) -> Result<Self, Error> {
         let mut state = base.clone();
         (state.stage, state.has_cmd) = (stage.id, false);
@@ -69,7 +69,7 @@ impl StageState {
         Ok(state)
     }
 
-    /// Takes over from the base: its triggers become instructions, and what it lacks is filled in.
+    /// Turns the base's `ONBUILD` triggers into instructions, and fills in a missing `PATH` and working directory.
     fn inherit_from_base(&mut self, plan: &Plan, stage: &Stage) -> Result<(), Error> {
         let location = self.scope.location(stage.line);
         self.instructions.clear();
@@ -91,7 +91,7 @@ impl StageState {
         Ok(())
     }
 
-    /// Refuses a trigger that copies from a stage that is not built before this one.
+    /// Rejects an `ONBUILD` trigger that copies or mounts from a stage that is not built before this one.
     fn check_trigger_origins(&self, plan: &Plan, verb: &Verb) -> Result<(), Problem> {
         let needs = plan.stage(self.stage).map(|stage| &stage.needs);
         for origin in self.origins(verb)? {
@@ -104,12 +104,12 @@ impl StageState {
         Ok(())
     }
 
-    /// What there is to do, in order: the base's triggers, then the stage's own instructions.
+    /// Returns the instructions to run, in order: the base's `ONBUILD` triggers, then the stage's own instructions.
     pub fn instructions(&self) -> Vec<Instruction> {
         self.instructions.clone()
     }
 
-    /// What the instruction does. The configuration is as after it.
+    /// Evaluates one instruction: updates the configuration and returns the work that the executor must do.
     pub fn step(&mut self, instruction: &Instruction) -> Result<Effect, Error> {
         let location = self.scope.location(instruction.first);
         self.evaluate(&instruction.verb).map_err(|problem| location.error(problem))
@@ -125,29 +125,30 @@ impl StageState {
         }
     }
 
-    /// The configuration as it is now, as the image's JSON holds it.
+    /// Returns the image configuration after the instructions evaluated so far.
     pub const fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Who made it, if anyone says so; the image's JSON holds it beside the configuration.
+    /// Returns the author from `MAINTAINER`, if any. The image's JSON stores it outside the `config` object.
     pub fn author(&self) -> Option<&str> {
         self.author.as_deref()
     }
 
-    /// A variable: of the image, else of the build. As the reference has it, `ENV` always wins over `ARG`.
+    /// Looks up a variable in the image's environment, then in the build arguments. As Docker's reference specifies, `ENV` always
+    /// overrides `ARG`.
     fn variable(&self, name: &str) -> Option<String> {
         self.variables.get(name).or_else(|| self.arguments.get(name).and_then(Option::as_ref)).cloned()
     }
 
-    /// Expands a text, and counts what it costs.
+    /// Expands `text`, and counts the result against the stage's total size limit.
     fn expand(&mut self, text: &str) -> Result<String, Problem> {
         let expanded = expand::word(text, self.scope.escape, &|name| self.variable(name))?;
         self.count_expanded_bytes(expanded.len())?;
         Ok(expanded)
     }
 
-    /// Expands a text that means nothing when it is empty.
+    /// Expands `text`, and returns an error if the result is empty.
     fn expand_non_empty(&mut self, instruction: &'static str, text: &str) -> Result<String, Problem> {
         let expanded = self.expand(text)?;
         if expanded.is_empty() { Err(Problem::EmptyValue { instruction, text: text.to_owned() }) } else { Ok(expanded) }

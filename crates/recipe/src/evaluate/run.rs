@@ -1,4 +1,4 @@
-//! `RUN`: the command, what surrounds it, and its mounts.
+//! Evaluates `RUN`: its command, environment and mounts.
 
 use super::StageState;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 };
 use std::cell::Cell;
 
-/// Where scripts that stand below an instruction are while it runs; the same place as Docker's, for they can see it.
+/// The directory where heredoc scripts are mounted. It is the same as Docker's, because scripts can see their own path.
 const SCRIPTS_DIR: &str = "/dev/pipes";
 const CACHE_MODE: u32 = 0o755;
 const SECRET_MODE: u32 = 0o400;
@@ -35,7 +35,8 @@ impl StageState {
         }))
     }
 
-    /// A heredoc that is the whole command is a script, or text for the shell; others are left to the shell.
+    /// Returns the argument vector and the script files of a `RUN`. A heredoc that is the whole command runs as a script if it
+    /// starts with `#!`, and otherwise in the shell. Other heredocs are left for the shell to interpret.
     fn command(&self, running: &RunInstruction) -> (Vec<String>, Vec<Script>) {
         let CommandLine::Shell(line) = &running.line else { return (self.argv(&running.line), Vec::new()) };
         match running.heredocs.as_slice() {
@@ -59,7 +60,7 @@ impl StageState {
         }
     }
 
-    /// Variables of the image, then arguments that no variable of the image hides.
+    /// Returns the image's environment variables, followed by the build arguments that they do not override.
     fn environment(&self) -> Vec<String> {
         let argument = |(name, value): (&String, &Option<String>)| {
             let value = value.as_ref().filter(|_| !self.variables.contains_key(name))?;
@@ -68,7 +69,8 @@ impl StageState {
         self.config.env.iter().cloned().chain(self.arguments.iter().filter_map(argument)).collect()
     }
 
-    /// Proxies that were passed and that nothing declares. Programs look for either spelling, so both are set.
+    /// Returns the proxy variables that were passed to the build but not declared. Each is set in upper and lower case, because
+    /// programs differ in which they read.
     fn proxies(&self) -> Vec<String> {
         let one = |name: &&str| {
             if self.variables.contains_key(*name) || self.arguments.contains_key(*name) {
@@ -81,7 +83,7 @@ impl StageState {
         PROXY_ARGS.iter().filter_map(one).collect()
     }
 
-    /// What a command or a copy takes files from.
+    /// Returns the stages and images that a `COPY` or `RUN` instruction reads files from.
     pub(super) fn origins(&self, verb: &Verb) -> Result<Vec<Origin>, Problem> {
         match verb {
             Verb::Copy(copying) => copying.from.iter().map(|name| self.scope.resolve_origin("COPY --from", name)).collect(),
@@ -156,7 +158,8 @@ impl StageState {
     }
 }
 
-/// The source below its origin's root; in a stage or an image nothing can climb above it, as nothing can there.
+/// Resolves a mount's source relative to its origin's root. Escaping the context is an error; in a stage or image, `..` stops at
+/// the root.
 fn mount_source(from: &Origin, options: &MountOptions) -> Result<String, Problem> {
     let text = options.source.as_deref().unwrap_or_default();
     match from {

@@ -1,7 +1,7 @@
-//! Variables in texts, as Docker expands them: `$x`, `${x}`, and with `:-` `-` `:+` `+` `:?` `?` `#` `##` `%` `%%` `/` `//`.
+//! Expands variables as Docker does: `$x`, `${x}`, and the modifiers `:-` `-` `:+` `+` `:?` `?` `#` `##` `%` `%%` `/` `//`.
 //!
-//! Quotes and escapes are resolved on the way: nothing is special between single quotes; between double quotes only `$`, and the
-//! escape character before `"`, `$` and itself. A variable's value is never looked at again.
+//! Quotes and escapes are resolved in the same pass. No character is special between single quotes. Between double quotes only
+//! `$` is special, and the escape character before `"`, `$` or itself. A variable's value is never expanded again.
 
 mod pattern;
 mod scan;
@@ -10,16 +10,17 @@ use pattern::Pattern;
 use scan::{Output, Scanner};
 use thiserror::Error as ThisError;
 
-/// Most bytes one text may expand to. Longer ones come from files that double a variable line by line.
+/// The maximum size of one expanded text, in bytes. This stops files that double a variable on every line.
 pub const MAX_EXPANDED_BYTES: usize = 1024 * 1024;
 
-/// Most bytes all texts of a stage, and of those it is based on, may expand to; also those before the first stage.
+/// The maximum total size of the expanded texts of a stage and its base stages, in bytes. The same limit applies to the arguments
+/// before the first `FROM`.
 pub const MAX_TOTAL_EXPANDED_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most `${…}` within each other.
+/// The maximum nesting depth of `${…}`.
 const MAX_DEPTH: usize = 32;
 
-/// What stands in the way of an expansion.
+/// An error in variable expansion.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
 #[allow(missing_docs, reason = "each is its sentence")]
 pub enum ExpandError {
@@ -45,28 +46,28 @@ pub enum ExpandError {
     MatchTooExpensive { pattern: usize, value: usize },
 }
 
-/// Looks a variable up; nothing when it is not set.
+/// A function that returns a variable's value, or `None` if the variable is not set.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Expands a text to one text.
+/// Expands `text` into a single string.
 pub fn word(text: &str, escape: char, lookup: Lookup<'_>) -> Result<String, ExpandError> {
     let mut scanner = Scanner::new(text, escape, lookup);
     scanner.expand_all().map(|output| output.text)
 }
 
-/// Expands a text and splits it at blanks that are not quoted, also those that came with a value.
+/// Expands `text` and splits the result at unquoted whitespace, including whitespace from the values of variables.
 pub fn words(text: &str, escape: char, lookup: Lookup<'_>) -> Result<Vec<String>, ExpandError> {
     let mut scanner = Scanner::new(text, escape, lookup);
     scanner.expand_all().map(Output::into_words)
 }
 
-/// Expands the text of a heredoc: quotes are nothing special in it, and a backslash always escapes.
+/// Expands the body of a heredoc. Quotes are ordinary characters there, and the escape character is always a backslash.
 pub fn heredoc(text: &str, lookup: Lookup<'_>) -> Result<String, ExpandError> {
     let mut scanner = Scanner::new(text, '\\', lookup).without_quotes();
     scanner.expand_all().map(|output| output.text)
 }
 
-/// Whether a text means itself: no variables, quotes or escapes. Only then can it be judged before it is expanded.
+/// Whether `text` has no variables, quotes or escapes. Only such text can be validated before expansion.
 pub fn is_plain(text: &str) -> bool {
     !text.contains(['$', '"', '\'', '\\', '`'])
 }

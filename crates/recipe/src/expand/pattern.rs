@@ -1,8 +1,8 @@
-//! Patterns of the shell in `${x#…}`, `${x%…}` and `${x/…/…}`: `*` is any text, `?` any character, `\` takes their meaning away.
+//! Shell patterns in `${x#…}`, `${x%…}` and `${x/…/…}`: `*` matches any text, `?` matches one character, and `\` escapes them.
 
 use super::ExpandError;
 
-/// Most steps a match may take: characters of the pattern times characters of the value.
+/// The maximum cost of one match, measured as the pattern's length times the value's length.
 const MAX_MATCH_STEPS: usize = 1 << 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ enum Token {
 }
 
 impl Token {
-    /// Like Docker, no wildcard reaches over the end of a line.
+    /// Whether this token can consume `c`. As in Docker, wildcards do not match a newline.
     const fn accepts(self, c: char) -> bool {
         match self {
             Self::Literal(own) => own == c,
@@ -22,12 +22,12 @@ impl Token {
     }
 }
 
-/// A pattern, understood.
+/// A parsed shell pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Pattern(Vec<Token>);
 
 impl Pattern {
-    /// Understands a pattern, or says which letter it escapes in vain.
+    /// Parses a pattern. For an invalid escape sequence, the error is the escaped character.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = Vec::new();
         let mut letters = text.chars();
@@ -45,27 +45,27 @@ impl Pattern {
         Ok(Self(tokens))
     }
 
-    /// The value without what matches at its beginning.
+    /// Removes the shortest or longest prefix of `value` that matches this pattern.
     pub fn without_prefix(&self, value: &str, longest: bool) -> Result<String, ExpandError> {
         let letters: Vec<char> = value.chars().collect();
         let end = self.match_ends(&letters, longest)?.first().copied().flatten();
         Ok(letters.into_iter().skip(end.unwrap_or_default()).collect())
     }
 
-    /// The value without what matches at its end.
+    /// Removes the shortest or longest suffix of `value` that matches this pattern.
     pub fn without_suffix(&self, value: &str, longest: bool) -> Result<String, ExpandError> {
         let backwards = Self(self.0.iter().rev().copied().collect());
         let turned: String = value.chars().rev().collect();
         Ok(backwards.without_prefix(&turned, longest)?.chars().rev().collect())
     }
 
-    /// The value with its first match, or all, replaced by this text.
+    /// Replaces the first match in `value`, or every match if `all` is set.
     pub fn replace(&self, value: &str, replacement: &str, all: bool) -> Result<String, ExpandError> {
         let letters: Vec<char> = value.chars().collect();
         let ends = self.match_ends(&letters, true)?;
         let (mut result, mut at, mut last_end) = (String::new(), 0, None);
         while let Some(end) = ends.get(at) {
-            // An empty match right behind another counts for nothing.
+            // Ignore an empty match directly after another match.
             let matched = end.filter(|end| *end > at || last_end != Some(at));
             if let Some(end) = matched {
                 result.push_str(replacement);
@@ -85,7 +85,7 @@ impl Pattern {
         Ok(result)
     }
 
-    /// For each place in the value, and its end, where the shortest or longest match that begins there ends.
+    /// For each position in `letters`, including the end, returns where the shortest or longest match that starts there ends.
     fn match_ends(&self, letters: &[char], longest: bool) -> Result<Vec<Option<usize>>, ExpandError> {
         let tokens = &self.0;
         if (tokens.len() + 1).saturating_mul(letters.len() + 1) > MAX_MATCH_STEPS {
@@ -96,7 +96,7 @@ impl Pattern {
             (one, other) => one.or(other),
         };
         let mut ends = vec![None; letters.len() + 1];
-        // `next[j]`: where a match of the pattern from its token j on ends, that begins at the place to the right.
+        // `next[j]` is the end of the match of `tokens[j..]` that starts one position to the right of the current one.
         let mut next: Vec<Option<usize>> = vec![None; tokens.len() + 1];
         for at in (0..=letters.len()).rev() {
             let letter = letters.get(at).copied();

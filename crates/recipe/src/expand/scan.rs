@@ -1,18 +1,18 @@
-//! The scanner of expansions: character by character, once through the text.
+//! The scanner that expands variables, quotes and escapes in a single pass over the text.
 
 use super::{ExpandError, Lookup, MAX_DEPTH, MAX_EXPANDED_BYTES, Pattern};
 
-/// What has been expanded so far, as one text and as words.
+/// The text expanded so far, both as one string and split into words.
 #[derive(Debug, Default)]
 pub(super) struct Output {
-    /// Everything.
+    /// The whole output, not split into words.
     pub text: String,
     words: Vec<String>,
     word: String,
 }
 
 impl Output {
-    /// A character that is meant: quoted, escaped, or plain.
+    /// Appends a literal character. If `splits` is set, whitespace ends the current word.
     fn push(&mut self, c: char, splits: bool) {
         self.text.push(c);
         if splits && c.is_whitespace() {
@@ -32,19 +32,18 @@ impl Output {
         }
     }
 
-    /// Refuses to grow for ever.
+    /// Returns an error if the output exceeds the size limit.
     const fn check_size(&self) -> Result<(), ExpandError> {
         if self.text.len() > MAX_EXPANDED_BYTES { Err(ExpandError::TooLong { max: MAX_EXPANDED_BYTES }) } else { Ok(()) }
     }
 
-    /// The words.
     pub fn into_words(mut self) -> Vec<String> {
         self.end_word();
         self.words
     }
 }
 
-/// Where it ends.
+/// The delimiter at which a scan stops.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Terminator {
     End,
@@ -76,13 +75,13 @@ impl<'a> Scanner<'a> {
         Self { text, letters: text.chars().peekable(), escape, quotes: true, depth: 0, lookup }
     }
 
-    /// Quotes are characters like others.
+    /// Treats quotes as ordinary characters, as heredocs require.
     pub const fn without_quotes(mut self) -> Self {
         self.quotes = false;
         self
     }
 
-    /// Everything to the end.
+    /// Expands the rest of the text.
     pub fn expand_all(&mut self) -> Result<Output, ExpandError> {
         self.expand_until(Terminator::End, false)
     }
@@ -95,7 +94,8 @@ impl<'a> Scanner<'a> {
         format!("{}…", self.text.chars().take(MAX_EXCERPT_CHARS).collect::<String>())
     }
 
-    /// Expands up to the end asked for. `raw` leaves escape characters in, for patterns have their own.
+    /// Expands the text up to the terminator `until`. `raw` preserves escape characters, because patterns process their own
+    /// escapes.
     fn expand_until(&mut self, until: Terminator, raw: bool) -> Result<Output, ExpandError> {
         let mut output = Output::default();
         loop {
@@ -127,7 +127,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Behind a single quote: everything up to the next is meant.
+    /// Copies the text after an opening single quote literally, up to the closing quote.
     fn scan_single_quoted(&mut self, output: &mut Output) -> Result<(), ExpandError> {
         loop {
             match self.letters.next() {
@@ -138,7 +138,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Behind a double quote.
+    /// Expands the text after an opening double quote, up to the closing quote.
     fn scan_double_quoted(&mut self, output: &mut Output, raw: bool) -> Result<(), ExpandError> {
         loop {
             output.check_size()?;
@@ -164,7 +164,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Behind a dollar: a variable's value, or the dollar itself if no name follows.
+    /// Expands the text after a `$`. Returns the variable's value, or a literal `$` if no name follows.
     fn expand_variable(&mut self) -> Result<String, ExpandError> {
         if self.letters.next_if_eq(&'{').is_none() {
             let name = self.scan_name();
@@ -179,7 +179,7 @@ impl<'a> Scanner<'a> {
         value
     }
 
-    /// Behind `${`.
+    /// Expands the text after `${`, up to the closing brace.
     fn expand_braces(&mut self) -> Result<String, ExpandError> {
         match self.letters.peek() {
             None => return Err(ExpandError::OpenBrace { text: self.excerpt() }),
@@ -208,7 +208,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// `-` gives another value, `+` another instead of the value, `?` demands one.
+    /// Applies a modifier: `-` supplies a default, `+` replaces a value that is set, and `?` fails if there is no value.
     fn apply_modifier(
         &mut self,
         name: &str,
@@ -229,7 +229,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// `#` and `##` cut at the beginning, `%` and `%%` at the end; one cuts as little as possible, two as much.
+    /// Removes a prefix (`#`, `##`) or suffix (`%`, `%%`) from a value. The single form removes the shortest match, and the
+    /// double form the longest.
     fn trim_value(&mut self, name: &str, side: char) -> Result<String, ExpandError> {
         let longest = self.letters.next_if_eq(&side).is_some();
         let pattern = self.scan_pattern(Terminator::Brace)?;
@@ -237,7 +238,7 @@ impl<'a> Scanner<'a> {
         if side == '#' { pattern.without_prefix(&value, longest) } else { pattern.without_suffix(&value, longest) }
     }
 
-    /// `/` replaces the first match, `//` all.
+    /// Replaces the first match (`/`) or all matches (`//`) of a pattern in a variable's value.
     fn replace_in_value(&mut self, name: &str) -> Result<String, ExpandError> {
         let all = self.letters.next_if_eq(&'/').is_some();
         let pattern = self.scan_pattern(Terminator::Slash)?;
@@ -252,7 +253,8 @@ impl<'a> Scanner<'a> {
         Pattern::parse(&text).map_err(|letter| ExpandError::PatternEscape { text, letter })
     }
 
-    /// A name: letters, digits and `_`; or only digits; or one of the shell's special characters. None of the last two is ever set.
+    /// Reads a variable name: letters, digits and `_`; or only digits; or one special shell character. Names of the last two
+    /// kinds are never set.
     fn scan_name(&mut self) -> String {
         let mut name = String::new();
         if let Some(first) = self.letters.next_if(char::is_ascii_digit) {

@@ -1,4 +1,4 @@
-//! Expansions, one line each.
+//! Table-driven tests of variable expansion.
 
 use super::*;
 use proptest::prelude::*;

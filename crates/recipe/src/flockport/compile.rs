@@ -1,4 +1,4 @@
-//! A recipe's lines to the instructions of a Dockerfile.
+//! Compiles the lines of a Flockport recipe to Dockerfile instructions.
 
 use super::{
     Recipe, Service,
@@ -22,7 +22,7 @@ use api::{
 };
 use std::collections::BTreeMap;
 
-/// Words that stand at most once.
+/// The instructions that may appear at most once in a recipe.
 const UNIQUE_INSTRUCTIONS: [&str; 3] = ["START", "CHECK", "TYPE"];
 
 pub struct Compiler {
@@ -33,9 +33,9 @@ pub struct Compiler {
     limits: Limits,
     needs: Vec<Name>,
     first_port: Option<u16>,
-    /// Where words stand that may stand only once.
+    /// The line number of each instruction in `UNIQUE_INSTRUCTIONS` that has appeared so far.
     seen: BTreeMap<&'static str, u32>,
-    /// Number of the last line.
+    /// The number of the last line that was compiled.
     last: u32,
 }
 
@@ -64,7 +64,7 @@ impl Compiler {
         Ok(())
     }
 
-    /// The instructions that a line is; none, when it goes into a label.
+    /// Translates a recipe line into Dockerfile instructions. Returns none for a line whose setting is stored in a label.
     fn translate(&mut self, line: &Line) -> Result<Vec<ParsedLine>, Problem> {
         let text =
             RawInstruction { split: split(&line.text, self.build.escape), heredocs: &line.heredocs, escape: self.build.escape };
@@ -101,7 +101,7 @@ impl Compiler {
         }
     }
 
-    /// Nothing stands before FROM.
+    /// Returns an error if the instruction `word` appears before `FROM`.
     fn check_after_from(&self, word: &str) -> Result<(), Problem> {
         if self.build.sections.is_empty() { Err(Problem::RecipeBeforeFrom { word: word.to_owned() }) } else { Ok(()) }
     }
@@ -141,7 +141,7 @@ impl Compiler {
         }
     }
 
-    /// The recipe as a whole.
+    /// Appends the health check and the labels, validates the result and returns the recipe.
     pub fn finish(mut self) -> Result<Recipe, Error> {
         if let Some(line) = self.seen.get("START")
             && self.kind == ContainerKind::System
@@ -164,7 +164,8 @@ impl Compiler {
         Ok(Recipe { build: build.validate()?, kind, check, services, limits, needs })
     }
 
-    /// What images have no field for. The kind is always said, for the base's label would be inherited.
+    /// Returns the labels for settings that the image configuration has no field for. The kind is always set, because the base
+    /// image's label would otherwise be inherited.
     fn labels(&self, check: Option<&Probe>) -> Vec<Pair> {
         let services: Vec<String> = self.services.iter().map(|service| format!("{} {}", service.name, service.port)).collect();
         let labels = [
@@ -192,7 +193,7 @@ impl Compiler {
     }
 }
 
-/// What runs, whatever the base would have run.
+/// Compiles `START` to a `CMD` with an empty `ENTRYPOINT`, so that the base image's entrypoint does not apply.
 fn compile_start(text: &RawInstruction<'_>) -> Result<Vec<ParsedLine>, Problem> {
     text.reject_flags("START")?;
     let line = command::parse_command_line(text.rest("START", "START and a command")?)?;
@@ -210,7 +211,7 @@ fn format_probe(probe: &Probe) -> String {
 }
 
 fn format_limits(limits: &Limits) -> String {
-    // In whole units if that is exact, else in bytes.
+    // Write the memory limit with a unit if that is exact, and otherwise in bytes.
     let exact =
         |memory: Bytes| memory.to_string().parse().ok().filter(|read: &Bytes| *read == memory).map(|_| memory.to_string());
     let memory = limits.memory.map(|memory| format!("memory {}", exact(memory).unwrap_or_else(|| memory.0.to_string())));
@@ -219,7 +220,7 @@ fn format_limits(limits: &Limits) -> String {
     [memory, cpu, pids].into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-/// A value that means itself where variables are expanded.
+/// Escapes `value` so that variable expansion returns it unchanged.
 fn escape_value(value: &str, escape: char) -> String {
     let special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '$') || c == escape;
     value.chars().flat_map(|c| special(c).then_some(escape).into_iter().chain([c])).collect()

@@ -1,4 +1,4 @@
-//! The words of a recipe that a Dockerfile does not have.
+//! Parses the recipe instructions that Dockerfiles do not have.
 
 use crate::{
     error::Problem,
@@ -9,11 +9,11 @@ use crate::{
 };
 use api::spec::{ContainerKind, Limits, Probe};
 
-/// The words of a recipe.
+/// The instruction names of the recipe language.
 pub const INSTRUCTION_NAMES: [&str; 12] =
     ["CHECK", "COPY", "ENV", "FROM", "LIMIT", "NEEDS", "PORT", "RUN", "SERVICE", "START", "TYPE", "VOLUME"];
 
-/// What a recipe says instead of a Dockerfile's word.
+/// Dockerfile instructions, each with the recipe instruction to suggest instead.
 const REPLACEMENTS: [(&str, &str); 5] = [
     ("CMD", "START"),
     ("ENTRYPOINT", "START"),
@@ -22,7 +22,7 @@ const REPLACEMENTS: [(&str, &str); 5] = [
     ("ADD", "COPY, or RUN with a program that fetches or unpacks"),
 ];
 
-/// The refusal of a word.
+/// Returns the error for an instruction that recipes do not have, with a suggestion.
 pub fn unknown_instruction(word: &str) -> Problem {
     let instead = REPLACEMENTS.iter().find(|(own, _)| word.eq_ignore_ascii_case(own));
     instead.map_or_else(
@@ -31,11 +31,11 @@ pub fn unknown_instruction(word: &str) -> Problem {
     )
 }
 
-/// What is checked; the port of an HTTP check may be missing.
+/// A parsed `CHECK` instruction. An HTTP check may omit its port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
     Complete(Probe),
-    /// On the first port.
+    /// An HTTP check without a port. It uses the recipe's first `PORT`.
     HttpPath(String),
 }
 
@@ -93,7 +93,7 @@ pub fn parse_needs(text: &RawInstruction<'_>) -> Result<Vec<api::Name>, Problem>
     words::fields(text.rest("NEEDS", "NEEDS mysql")?).iter().map(|one| parse_name("app or database", one)).collect()
 }
 
-/// Adds to the limits what a line says.
+/// Parses a `LIMIT` instruction and adds its values to `limits`.
 pub fn parse_limit(text: &RawInstruction<'_>, limits: &mut Limits) -> Result<(), Problem> {
     const EXAMPLE: &str = "LIMIT memory 512M, LIMIT cpu 0.5 or LIMIT pids 100";
     text.reject_flags("LIMIT")?;

@@ -1,18 +1,18 @@
-//! Flockport recipes: a small language for one image, with what the cluster needs to know to run it.
+//! Flockport recipes: a small language that describes one image and how the cluster should run it.
 //!
-//! | word | meaning |
+//! | Instruction | Meaning |
 //! |---|---|
-//! | `FROM` `ENV` `COPY` `RUN` `VOLUME` | as in a Dockerfile; one `FROM`, and no stages |
-//! | `PORT 80 53/udp` | ports it listens on |
-//! | `START nginx -g 'daemon off;'` | what runs; a JSON list or text for the shell |
-//! | `CHECK tcp 80`, `CHECK http [8080] /path`, `CHECK command pg_isready` | how its health is found out |
-//! | `SERVICE mysql 3306` | a name for a port, by which others find it |
-//! | `LIMIT memory 512M cpu 0.5 pids 100` | what it may use |
-//! | `NEEDS mysql redis` | apps and databases that have to be there |
-//! | `TYPE system` | a whole system with its own init; an app when nothing is said |
+//! | `FROM` `ENV` `COPY` `RUN` `VOLUME` | as in a Dockerfile, but with one `FROM` and no stages |
+//! | `PORT 80 53/udp` | the ports that the container listens on |
+//! | `START nginx -g 'daemon off;'` | the command to run, as a JSON list or in shell form |
+//! | `CHECK tcp 80`, `CHECK http [8080] /path`, `CHECK command pg_isready` | the health check |
+//! | `SERVICE mysql 3306` | a name under which other containers find a port |
+//! | `LIMIT memory 512M cpu 0.5 pids 100` | resource limits |
+//! | `NEEDS mysql redis` | the apps and databases that the container depends on |
+//! | `TYPE system` | a system container with its own init; the default is `app` |
 //!
-//! A recipe compiles to the instructions of a Dockerfile: what images can say goes into the configuration, the rest into labels,
-//! so that it travels with the image.
+//! A recipe compiles to Dockerfile instructions. Settings that have no field in the image configuration are stored in labels, so
+//! that they stay with the image.
 
 mod compile;
 mod instructions;
@@ -28,47 +28,46 @@ use api::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Labels that a recipe leaves in the image.
+/// The names of the image labels that store a recipe's settings.
 pub mod label {
-    /// `app` or `system`.
+    /// The container kind: `app` or `system`.
     pub const KIND: &str = "roost.kind";
-    /// `tcp 80`, `http 8080 /path`, `command …`.
+    /// The health check: `tcp 80`, `http 8080 /path` or `command …`.
     pub const CHECK: &str = "roost.check";
-    /// `mysql 3306, admin 33060`.
+    /// The named ports, such as `mysql 3306, admin 33060`.
     pub const SERVICES: &str = "roost.services";
-    /// `memory 512M cpu 0.5 pids 100`.
+    /// The resource limits, such as `memory 512M cpu 0.5 pids 100`.
     pub const LIMITS: &str = "roost.limits";
-    /// `mysql redis`.
+    /// The required apps and databases, such as `mysql redis`.
     pub const NEEDS: &str = "roost.needs";
 }
 
-/// A file of either language, understood. Of a Dockerfile, only the build is known.
+/// A parsed recipe or Dockerfile. For a Dockerfile, all fields except `build` have their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
-    /// How the image is built.
+    /// The instructions that build the image.
     pub build: Dockerfile,
-    /// An app or a system.
+    /// Whether the image is for an app container or a system container.
     pub kind: ContainerKind,
-    /// How its health is found out.
+    /// The health check from `CHECK`.
     pub check: Option<Probe>,
-    /// Names of ports.
+    /// The named ports from `SERVICE`.
     pub services: Vec<Service>,
-    /// What it may use.
+    /// The resource limits from `LIMIT`.
     pub limits: Limits,
-    /// What has to be there.
+    /// The required apps and databases from `NEEDS`.
     pub needs: Vec<Name>,
 }
 
-/// A name for a port.
+/// A named port, declared with `SERVICE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// By which others find it.
+    /// The name under which other containers find the service.
     pub name: Name,
-    /// Where it listens.
     pub port: u16,
 }
 
-/// Reads a file of this kind.
+/// Parses `text` as a Dockerfile or a Flockport recipe, according to `kind`.
 pub fn read(kind: Kind, text: &str) -> Result<Recipe, Error> {
     match kind {
         Kind::Recipe => parse_recipe(text),
@@ -80,7 +79,7 @@ pub fn read(kind: Kind, text: &str) -> Result<Recipe, Error> {
     }
 }
 
-/// Reads a Flockport recipe.
+/// Parses a Flockport recipe.
 pub fn parse_recipe(text: &str) -> Result<Recipe, Error> {
     let lines = lines::read(Kind::Recipe, text)?;
     let build = Dockerfile::empty(Kind::Recipe, &lines);

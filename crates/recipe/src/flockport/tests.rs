@@ -1,4 +1,4 @@
-//! Recipes.
+//! Tests of parsing and compiling Flockport recipes.
 
 use super::{label, parse_recipe, read};
 use crate::{

@@ -1,22 +1,22 @@
-//! Heredocs: text that stands below an instruction, as in a shell.
+//! Heredocs: blocks of text that follow an instruction, as in a shell.
 
 use serde::{Deserialize, Serialize};
 
-/// Text below an instruction.
+/// A block of text that follows an instruction, introduced by `<<NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heredoc {
-    /// The word that ends it; for `COPY` and `ADD` also the name of the file.
+    /// The delimiter that ends the heredoc. For `COPY` and `ADD` it is also the file name.
     pub name: String,
-    /// `<<-`: tabs at the beginning of lines do not count.
+    /// Whether the marker is `<<-`, which strips leading tabs from each line.
     pub chomp: bool,
-    /// No quotes around the word: variables in the text are expanded, where the instruction expands at all.
+    /// Whether the delimiter is unquoted. Variables in the body are then expanded, if the instruction supports expansion.
     pub expand: bool,
-    /// The lines, each with its end, as written.
+    /// The body as written, including line endings.
     pub content: String,
 }
 
 impl Heredoc {
-    /// The text as the instruction sees it: without leading tabs if it says so.
+    /// Returns the body, with leading tabs removed if `chomp` is set.
     pub fn chomped(&self) -> String {
         if !self.chomp {
             return self.content.clone();
@@ -25,8 +25,8 @@ impl Heredoc {
     }
 }
 
-/// Whether a whole word announces a heredoc, and which: `<<EOF`, `<<-'EOF'`, `3<<EOF`, `<< EOF`. As in Docker, blanks may follow
-/// `<<` but not `<<-`.
+/// Parses a word as a heredoc marker: `<<EOF`, `<<-'EOF'`, `3<<EOF` or `<< EOF`. The returned heredoc has no body yet. As in
+/// Docker, spaces may follow `<<` but not `<<-`.
 pub fn parse_marker(word: &str) -> Option<Heredoc> {
     let rest = word.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("<<")?;
     let (chomp, rest) = rest.strip_prefix('-').map_or((false, rest), |rest| (true, rest));
@@ -38,12 +38,12 @@ pub fn parse_marker(word: &str) -> Option<Heredoc> {
     (!name.is_empty()).then_some(Heredoc { name, chomp, expand: !quotes, content: String::new() })
 }
 
-/// Whether a word between blanks would announce a heredoc if a name followed it. It may have spaces in it that are no blanks.
+/// Whether `word` ends in a heredoc marker without a name. The word may contain Unicode whitespace that does not separate words.
 pub fn lacks_name(word: &str) -> bool {
     word.rsplit(char::is_whitespace).next().is_some_and(|last| last.trim_start_matches(|c: char| c.is_ascii_digit()) == "<<")
 }
 
-/// The heredocs that a line announces, outside of quotes. A line with an open quote announces none, as in Docker.
+/// Returns a heredoc for each marker outside quotes in `line`. As in Docker, a line with an unclosed quote has none.
 pub fn find(line: &str) -> Vec<Heredoc> {
     if !line.contains("<<") {
         return Vec::new();
@@ -51,7 +51,8 @@ pub fn find(line: &str) -> Vec<Heredoc> {
     shell_words(line).iter().filter_map(|word| parse_marker(word)).collect()
 }
 
-/// A single word without its quotes and escapes, and whether it had quotes. Nothing when it is more than one or does not close.
+/// Removes the quotes and escapes from a single word, and also returns whether it had quotes. Returns `None` for several words or
+/// an unclosed quote.
 fn unquote(text: &str) -> Option<(String, bool)> {
     let (mut word, mut quotes, mut quote) = (String::new(), false, None);
     let mut letters = text.chars();
@@ -70,7 +71,8 @@ fn unquote(text: &str) -> Option<(String, bool)> {
     quote.is_none().then_some((word, quotes))
 }
 
-/// Words of a shell's command line, quotes and escapes left in; blanks after `<<` belong to the word. Empty when a quote is open.
+/// Splits a line into shell words, and preserves their quotes and escapes. Spaces after `<<` stay part of the word. Returns no
+/// words if a quote is unclosed.
 fn shell_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();

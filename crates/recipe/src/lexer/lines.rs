@@ -1,4 +1,4 @@
-//! Logical lines: what an instruction occupies, with continuation lines joined, comments left out and heredocs beside it.
+//! Splits a file into logical lines, one per instruction: joins continuation lines, drops comments and attaches heredocs.
 
 use super::{
     heredoc::{self, Heredoc},
@@ -10,37 +10,38 @@ use crate::{
 };
 use std::iter::Peekable;
 
-/// Most bytes of a file. Docker allows 64 KiB per line; a file of a million is machine-made, and bounds everything after it.
+/// The maximum size of a file in bytes, which bounds all later work. Docker allows 64 KiB per line; a file of a megabyte can only
+/// be generated.
 pub const MAX_FILE_BYTES: usize = 1024 * 1024;
 
-/// What escapes a character, and continues a line, when no directive says otherwise.
+/// The character for escapes and line continuations, unless `# escape=` sets another.
 pub const DEFAULT_ESCAPE: char = '\\';
 
-/// A file, before its instructions are understood.
+/// A file that is split into logical lines, before its instructions are parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lines {
-    /// What escapes and continues.
+    /// The character for escapes and line continuations.
     pub escape: char,
-    /// `# syntax=`, if it is there.
+    /// The value of the `# syntax=` directive, if present.
     pub syntax: Option<String>,
-    /// `# check=`, if it is there.
+    /// The value of the `# check=` directive, if present.
     pub check: Option<String>,
-    /// In order; none is empty.
+    /// The non-empty logical lines, in order.
     pub lines: Vec<Line>,
 }
 
-/// An instruction's text.
+/// A logical line: the text of one instruction, which may span several lines of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Number of its first line, from 1.
+    /// The number of the first line in the file, counted from 1.
     pub first: u32,
-    /// Number of its last line, heredocs included.
+    /// The number of the last line in the file, including heredocs.
     pub last: u32,
-    /// Continuation lines joined, without comments and empty lines.
+    /// The text with continuation lines joined, and without comments and empty lines.
     pub text: String,
-    /// As written, with everything.
+    /// The original text, including comments, continuation lines and heredocs.
     pub source: String,
-    /// Text below it.
+    /// The heredocs that follow the instruction.
     pub heredocs: Vec<Heredoc>,
 }
 
@@ -67,7 +68,7 @@ struct Reader<'a, I: Iterator<Item = (&'a str, u32)>> {
     syntax: Option<String>,
     check: Option<String>,
     physical: Peekable<I>,
-    /// Of the logical line that is being read.
+    /// The original text of the logical line that is being read.
     source: String,
 }
 
@@ -76,7 +77,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
         Location::Line(self.kind, line).error(problem)
     }
 
-    /// Directives come before everything else, also before other comments.
+    /// Reads the parser directives, which must precede everything else, including comments.
     fn read_directives(&mut self) -> Result<(), Error> {
         let mut escaped = false;
         while let Some((line, number)) = self.physical.peek().copied() {
@@ -102,7 +103,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
         Ok(())
     }
 
-    /// The next line as written, counted into the source.
+    /// Returns the next line of the file with its number, and appends it to `source`.
     fn next_physical_line(&mut self) -> Result<Option<(&'a str, u32)>, Error> {
         let Some((line, number)) = self.physical.next() else { return Ok(None) };
         if line.contains('\0') {
@@ -112,7 +113,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
         Ok(Some((line, number)))
     }
 
-    /// The next logical line.
+    /// Returns the next logical line, skipping comments and empty lines.
     fn next_logical_line(&mut self) -> Result<Option<Line>, Error> {
         loop {
             self.source.clear();
@@ -143,7 +144,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
         }
     }
 
-    /// Adds the lines that continue it; returns the last one's number.
+    /// Appends the continuation lines to `text`, and returns the number of the last one.
     fn read_continuation(&mut self, text: &mut String, mut last: u32) -> Result<u32, Error> {
         while let Some((line, number)) = self.next_physical_line()? {
             last = number;
@@ -159,7 +160,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
         Ok(last)
     }
 
-    /// Reads the text of a heredoc that was announced on this line.
+    /// Reads the body of a heredoc whose marker is on `marker_line`. Also returns the line number of the closing delimiter.
     fn read_heredoc(&mut self, mut heredoc: Heredoc, marker_line: u32) -> Result<(Heredoc, u32), Error> {
         while let Some((line, number)) = self.next_physical_line()? {
             let end = line.trim_end_matches(['\r', '\n']);
@@ -177,7 +178,7 @@ fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with('#')
 }
 
-/// `# name = value`, the name in small letters.
+/// Parses a `# name = value` directive, and converts the name to lower case.
 fn parse_directive(line: &str) -> Option<(String, String)> {
     let (name, value) = line.trim().strip_prefix('#')?.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
@@ -185,7 +186,8 @@ fn parse_directive(line: &str) -> Option<(String, String)> {
     (word && !value.is_empty()).then(|| (name.to_ascii_lowercase(), value.to_owned()))
 }
 
-/// The line without its end, and without the escape character that continues it. Two of them continue nothing.
+/// Strips the line ending and a trailing escape character, and returns whether the line continues. A doubled escape character
+/// does not continue the line.
 fn strip_continuation(line: &str, escape: char) -> (&str, bool) {
     let line = line.trim_end_matches(['\r', '\n']);
     match line.trim_end_matches([' ', '\t']).strip_suffix(escape) {
@@ -194,8 +196,8 @@ fn strip_continuation(line: &str, escape: char) -> (&str, bool) {
     }
 }
 
-/// What may announce heredocs: the words of RUN, COPY and ADD, also behind ONBUILD, unless they are a JSON list. Flags may not, and how
-/// quotes and `<<` in them would be read by a shell is of no account.
+/// Returns the part of a line that may contain heredoc markers: the arguments of `RUN`, `COPY` or `ADD` (also after `ONBUILD`),
+/// unless they are a JSON list. Flags are excluded, so quotes and `<<` in them have no effect.
 fn text_with_markers(text: &str, escape: char) -> String {
     if !text.contains("<<") {
         return String::new();

@@ -1,4 +1,4 @@
-//! Text to logical lines and words: what both languages share before a word of theirs is understood.
+//! Splits text into logical lines and words. Dockerfiles and recipes share this lexical layer.
 
 pub mod heredoc;
 pub mod lines;

@@ -1,24 +1,24 @@
-//! Words of a logical line: the instruction, its flags, and what follows, split as the instruction wants it.
+//! Splits a logical line into the instruction's name, its flags and its arguments.
 
 use crate::error::Problem;
 
-/// A logical line, taken apart as far as every instruction agrees.
+/// A logical line, split into the parts that all instructions have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SplitLine {
-    /// First word, as written.
+    /// The instruction's name, in its original case.
     pub name: String,
-    /// `--flag` and `--flag=value`, without quotes.
+    /// The flags (`--flag` or `--flag=value`), with quotes removed.
     pub flags: Vec<String>,
-    /// Everything after them, trimmed.
+    /// The trimmed text after the flags.
     pub rest: String,
 }
 
-/// Blanks between words of a line. Narrower than Unicode's idea of a space, as in Docker.
+/// Whether `c` separates words. As in Docker, this is a subset of Unicode whitespace.
 const fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{b}' | '\u{c}' | '\r')
 }
 
-/// Takes a line apart.
+/// Splits a line into the instruction's name, its flags and the rest.
 pub fn split(line: &str, escape: char) -> SplitLine {
     let line = line.trim();
     let (name, rest) = line.split_once(is_blank).unwrap_or((line, ""));
@@ -26,17 +26,17 @@ pub fn split(line: &str, escape: char) -> SplitLine {
     SplitLine { name: name.to_owned(), flags, rest: rest.trim().to_owned() }
 }
 
-/// Words between blanks, without a look at quotes.
+/// Splits text at whitespace, without treating quotes specially.
 pub fn fields(rest: &str) -> Vec<String> {
     rest.split(is_blank).filter(|field| !field.is_empty()).map(str::to_owned).collect()
 }
 
-/// The name before the first blank, and the trimmed rest.
+/// Splits text into its first word and the trimmed rest. Returns `None` if there is no whitespace.
 pub fn first_field(rest: &str) -> Option<(&str, &str)> {
     rest.split_once(is_blank).map(|(first, rest)| (first, rest.trim_start_matches(is_blank)))
 }
 
-/// The flags at the beginning, and what is left. `--` alone ends them.
+/// Returns the leading flags and the remaining text. A bare `--` ends the flags.
 fn split_flags(rest: &str, escape: char) -> (Vec<String>, &str) {
     let mut flags = Vec::new();
     let mut left = rest.trim_start();
@@ -52,7 +52,7 @@ fn split_flags(rest: &str, escape: char) -> (Vec<String>, &str) {
     (flags, left)
 }
 
-/// The first word with its quotes and escapes resolved, and what follows it.
+/// Returns the first word with its quotes and escapes resolved, and the text that follows it.
 fn split_first_word(text: &str, escape: char) -> (String, &str) {
     let mut word = String::new();
     let mut quote = None;
@@ -69,7 +69,8 @@ fn split_first_word(text: &str, escape: char) -> (String, &str) {
     (word, "")
 }
 
-/// Words with their quotes and escapes left in, so that they can be expanded later. An open quote ends with the line.
+/// Splits text into words, and preserves their quotes and escapes for later expansion. An unclosed quote extends to the end of
+/// the line.
 pub fn split_quoted(rest: &str, escape: char) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
@@ -98,7 +99,8 @@ pub fn split_quoted(rest: &str, escape: char) -> Vec<String> {
     words
 }
 
-/// The words of a JSON list, or nothing when the text is no valid JSON list and is therefore meant for the shell.
+/// Parses a command in exec form (a JSON list). Returns `None` if the text is not a valid JSON list and is therefore in shell
+/// form.
 pub fn parse_exec_form(rest: &str) -> Result<Option<Vec<String>>, Problem> {
     let rest = rest.trim();
     if !rest.starts_with('[') {

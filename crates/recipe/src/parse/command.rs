@@ -1,4 +1,4 @@
-//! `RUN`, `CMD`, `ENTRYPOINT` and `SHELL`: commands in their two forms.
+//! Parses `RUN`, `CMD`, `ENTRYPOINT` and `SHELL`, in exec form and shell form.
 
 use super::{RawInstruction, flags::FlagKind};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     suggest,
 };
 
-/// A JSON list, or text for the shell.
+/// Parses a command: exec form if it is a JSON list, and shell form otherwise.
 pub fn parse_command_line(rest: &str) -> Result<CommandLine, Problem> {
     Ok(words::parse_exec_form(rest)?.map_or_else(|| CommandLine::Shell(rest.to_owned()), CommandLine::Exec))
 }

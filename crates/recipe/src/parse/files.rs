@@ -1,4 +1,4 @@
-//! `COPY` and `ADD`.
+//! Parses the `COPY` and `ADD` instructions.
 
 use super::{
     RawInstruction,
@@ -76,7 +76,8 @@ fn parse_files(instruction: &'static str, text: &RawInstruction<'_>, flags: &Fla
     }
     let announces = |word: &String| !json && heredoc::parse_marker(word).is_some();
     let named = |heredoc: &Heredoc| !heredoc.name.contains(['/', ' ', '\t']) && ![".", ".."].contains(&heredoc.name.as_str());
-    // A form feed, say, parts words and yet does not join `<<` with a name behind it, as a blank does: it would be a source.
+    // Some whitespace, such as a form feed, separates words but does not link `<<` to the following name as a space does. Reject
+    // a bare `<<`, which would otherwise be treated as a source.
     let nameless = !text.heredocs.is_empty() && words.iter().any(|word| heredoc::lacks_name(word));
     let announced = words.iter().filter(|word| announces(word)).count();
     if nameless || announced != text.heredocs.len() || !text.heredocs.iter().all(named) {
@@ -102,7 +103,7 @@ fn parse_files(instruction: &'static str, text: &RawInstruction<'_>, flags: &Fla
     Ok(files)
 }
 
-/// Refuses several sources and a destination that may be a file.
+/// Returns an error if there are several sources and the destination is not clearly a directory.
 pub fn check_destination(instruction: &'static str, sources: usize, to: &str) -> Result<(), Problem> {
     if sources > 1 && !path::is_directory(to) {
         return Err(Problem::SeveralSources { instruction, to: to.to_owned() });
@@ -110,12 +111,12 @@ pub fn check_destination(instruction: &'static str, sources: usize, to: &str) ->
     Ok(())
 }
 
-/// The source below the context's root. Refuses what climbs out.
+/// Returns `source` relative to the context's root, or an error if it escapes the context.
 pub fn resolve_in_context(instruction: &'static str, source: &str) -> Result<String, Problem> {
     path::relative_to_root(source).ok_or_else(|| Problem::OutsideContext { instruction, path: source.to_owned() })
 }
 
-/// Whether a source is fetched from elsewhere.
+/// Whether `source` is a URL or a Git address rather than a local path.
 pub fn is_remote(source: &str) -> bool {
     ["http://", "https://", "git://", "ssh://", "git@"].iter().any(|prefix| source.starts_with(prefix))
 }

@@ -1,15 +1,15 @@
-//! Flags of an instruction: `--link`, `--from=build`, `--exclude=*.md --exclude=*.txt`.
+//! Parses the flags of an instruction, such as `--link`, `--from=build` and `--exclude=*.md --exclude=*.txt`.
 
 use crate::{error::Problem, suggest};
 
-/// What a flag takes.
+/// The kind of value that a flag accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlagKind {
-    /// Nothing, or `true` or `false`.
+    /// A boolean: no value, `true` or `false`.
     Switch,
-    /// One text.
+    /// A string. The flag may appear only once.
     Text,
-    /// One text each time it is written.
+    /// A string. The flag may be repeated.
     RepeatedText,
 }
 
@@ -20,7 +20,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Reads flags as split off; the instruction's name serves the errors.
+    /// Validates raw flags against `known`. `instruction` is only used in error messages.
     pub fn parse(instruction: &'static str, raw_flags: &[String], known: &[(&'static str, FlagKind)]) -> Result<Self, Problem> {
         let mut flags = Self { values: Vec::new() };
         for flag in raw_flags {
@@ -37,17 +37,17 @@ impl Flags {
         Ok(flags)
     }
 
-    /// The text of a flag that is given at most once.
+    /// Returns the value of a flag that may appear only once.
     pub fn text(&self, name: &str) -> Option<String> {
         self.texts(name).next().map(str::to_owned)
     }
 
-    /// The texts of a flag, in order.
+    /// Returns all values of a flag, in order.
     pub fn texts<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.values.iter().filter(move |(given, _)| *given == name).map(|(_, text)| text.as_str())
     }
 
-    /// Whether a switch is on; nothing when it is not given.
+    /// Returns the value of a boolean flag, or `None` if the flag is absent.
     pub fn switch(&self, name: &str) -> Option<bool> {
         self.texts(name).next().map(|text| text == "true")
     }

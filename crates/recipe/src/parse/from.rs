@@ -1,21 +1,21 @@
-//! `FROM [--platform=…] image [AS name]`.
+//! Parses `FROM [--platform=…] image [AS name]`.
 
 use super::{RawInstruction, flags::FlagKind};
 use crate::{error::Problem, lexer::words};
 use serde::{Deserialize, Serialize};
 
-/// The beginning of a stage. Texts are as written.
+/// A parsed `FROM` instruction, with its variables not yet expanded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FromInstruction {
-    /// An image, an earlier stage or `scratch`.
+    /// The base: an image, an earlier stage or `scratch`.
     pub base: String,
-    /// The stage's name, in small letters.
+    /// The stage's name, in lower case.
     pub name: Option<String>,
-    /// `--platform`.
+    /// The value of `--platform`.
     pub platform: Option<String>,
 }
 
-/// The base that is nothing.
+/// The reserved name of the empty base image.
 pub const SCRATCH: &str = "scratch";
 
 const EXAMPLE: &str = "FROM debian, or FROM debian AS build";
@@ -32,7 +32,7 @@ pub fn parse_from(text: &RawInstruction<'_>) -> Result<FromInstruction, Problem>
     }
 }
 
-/// Names of stages are the same in capital and small letters.
+/// Validates a stage name and converts it to lower case, because stage names are case-insensitive.
 fn stage_name(name: &str) -> Result<String, Problem> {
     let small = name.to_ascii_lowercase();
     let begins = small.starts_with(|c: char| c.is_ascii_lowercase());

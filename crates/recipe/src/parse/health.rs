@@ -1,4 +1,4 @@
-//! `HEALTHCHECK`.
+//! Parses the `HEALTHCHECK` instruction.
 
 use super::{
     RawInstruction,
@@ -13,7 +13,7 @@ use crate::{
     value::duration,
 };
 
-/// Shortest span that means anything to Docker.
+/// The shortest non-zero duration that Docker accepts, in nanoseconds (1 ms).
 const MIN_DURATION_NANOS: u64 = 1_000_000;
 
 const EXAMPLE: &str = "HEALTHCHECK CMD and a command, or HEALTHCHECK NONE";

@@ -1,4 +1,4 @@
-//! A logical line to an instruction: which word it is, and who understands the rest.
+//! Parses a logical line into an instruction, by dispatching on the instruction's name.
 
 pub mod command;
 pub mod files;
@@ -22,7 +22,7 @@ use crate::{
 use flags::{FlagKind, Flags};
 use from::FromInstruction;
 
-/// The words of a Dockerfile.
+/// The instruction names of the Dockerfile language.
 pub const INSTRUCTION_NAMES: [&str; 18] = [
     "ADD",
     "ARG",
@@ -44,44 +44,44 @@ pub const INSTRUCTION_NAMES: [&str; 18] = [
     "WORKDIR",
 ];
 
-/// What a line of a Dockerfile is.
+/// One parsed logical line of a Dockerfile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ParsedLine {
-    /// The beginning of a stage.
+    /// A `FROM` instruction, which starts a stage.
     From(FromInstruction),
-    /// An instruction of the stage.
+    /// Any instruction other than `FROM`.
     Verb(Verb),
 }
 
-/// A line for those who understand one instruction.
+/// The input to the parser of one instruction.
 #[derive(Clone, Debug)]
 pub struct RawInstruction<'a> {
-    /// Name, flags, rest.
+    /// The line, split into the instruction's name, its flags and the rest.
     pub split: SplitLine,
-    /// Text below it.
+    /// The heredocs that follow the line.
     pub heredocs: &'a [Heredoc],
-    /// What escapes.
+    /// The file's escape character.
     pub escape: char,
 }
 
 impl RawInstruction<'_> {
-    /// Refuses flags, for instructions that have none.
+    /// Returns an error if the instruction has any flag.
     pub fn reject_flags(&self, instruction: &'static str) -> Result<(), Problem> {
         self.flags(instruction, &[]).map(|_| ())
     }
 
-    /// The instruction's flags.
+    /// Parses the instruction's flags, and rejects any that are not in `known`.
     pub fn flags(&self, instruction: &'static str, known: &[(&'static str, FlagKind)]) -> Result<Flags, Problem> {
         Flags::parse(instruction, &self.split.flags, known)
     }
 
-    /// What follows the flags, which must not be nothing.
+    /// Returns the text after the flags, or an error that shows `example` if it is empty.
     pub fn rest(&self, instruction: &'static str, example: &'static str) -> Result<&str, Problem> {
         if self.split.rest.is_empty() { Err(Problem::MissingArgument { instruction, example }) } else { Ok(&self.split.rest) }
     }
 }
 
-/// Understands a line of a Dockerfile.
+/// Parses one logical line of a Dockerfile.
 pub fn parse_line(line: &Line, escape: char) -> Result<ParsedLine, Problem> {
     let text = RawInstruction { split: words::split(&line.text, escape), heredocs: &line.heredocs, escape };
     let name = text.split.name.to_ascii_uppercase();
@@ -109,15 +109,15 @@ pub fn parse_line(line: &Line, escape: char) -> Result<ParsedLine, Problem> {
     Ok(ParsedLine::Verb(verb))
 }
 
-/// What is not possible behind `ONBUILD`.
+/// The instructions that are not allowed after `ONBUILD`.
 const FORBIDDEN_TRIGGERS: [&str; 3] = ["FROM", "MAINTAINER", "ONBUILD"];
 
-/// Understands the text of an `ONBUILD`, which must be one instruction, and none of some.
+/// Parses the argument of `ONBUILD`, which must be exactly one instruction that is not in `FORBIDDEN_TRIGGERS`.
 pub fn parse_trigger(text: &str) -> Result<Verb, Problem> {
     let refused = |problem: Problem| Problem::Trigger { text: text.to_owned(), problem: Box::new(problem) };
     let read = lines::read(crate::Kind::Dockerfile, text).map_err(|error| refused(error.problem))?;
     let [one] = read.lines.as_slice() else { return Err(refused(Problem::OneTrigger)) };
-    // Before it is understood, so that nothing is nested.
+    // Check the name before parsing, so that nested `ONBUILD` instructions cannot cause recursion.
     let name = words::split(&one.text, read.escape).name;
     if let Some(word) = FORBIDDEN_TRIGGERS.into_iter().find(|word| name.eq_ignore_ascii_case(word)) {
         return Err(refused(Problem::NoTrigger { word }));
@@ -128,7 +128,7 @@ pub fn parse_trigger(text: &str) -> Result<Verb, Problem> {
     }
 }
 
-/// The refusal of a word that is none of these.
+/// Returns the error for an unknown instruction name, with a suggestion from `words`.
 pub fn unknown(word: &str, words: &[&str]) -> Problem {
     Problem::UnknownInstruction { word: word.to_owned(), hint: suggest::hint(word, "there are", words) }
 }

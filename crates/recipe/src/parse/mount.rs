@@ -1,10 +1,10 @@
-//! `RUN --mount`: what is only there while the command runs.
+//! Parses `RUN --mount`, which mounts files only while the command runs.
 
 use crate::{error::Problem, expand::is_plain, suggest};
 
 const TYPES: [&str; 5] = ["bind", "cache", "secret", "ssh", "tmpfs"];
 const SHARING_MODES: [&str; 3] = ["shared", "private", "locked"];
-/// Every key, with the name it goes by here.
+/// Every accepted mount key, with its canonical name.
 const KEYS: [(&str, &str); 19] = [
     ("type", "type"),
     ("from", "from"),
@@ -27,17 +27,17 @@ const KEYS: [(&str, &str); 19] = [
     ("env", "env"),
 ];
 
-/// What kind of mount it is, and which keys it understands.
+/// The type of a mount, which determines the keys that it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Type {
-    /// Files of the context, a stage or an image.
+    /// Files from the context, a stage or an image.
     #[default]
     Bind,
-    /// A directory that outlives the build.
+    /// A cache directory that persists between builds.
     Cache,
-    /// A secret, as a file or a variable.
+    /// A build secret, exposed as a file or an environment variable.
     Secret,
-    /// Memory.
+    /// A temporary file system in memory.
     Tmpfs,
 }
 
@@ -61,56 +61,53 @@ impl Type {
     }
 }
 
-/// Who may use a cache at the same time.
+/// How concurrent builds share a cache mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Sharing {
-    /// Everyone.
+    /// All builds use the same cache at the same time.
     #[default]
     Shared,
-    /// Each writer has a cache of their own.
+    /// Each concurrent writer gets a separate cache.
     Private,
-    /// One at a time; others wait.
+    /// One build uses the cache at a time, and the others wait.
     Locked,
 }
 
-/// A mount as asked for: checked, but not yet seen from the directory the command runs in.
+/// The validated options of one `--mount`. The target is not yet resolved against the working directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MountOptions {
-    /// What kind.
     pub kind: Type,
-    /// A stage or an image.
+    /// The stage or image to mount from.
     pub from: Option<String>,
-    /// A path in it, or the secret's name.
+    /// The path within `from`, or the name of a secret.
     pub source: Option<String>,
-    /// A path in the container; the directory the command runs in, when nothing is said.
+    /// The path in the container. The default is the working directory.
     pub target: Option<String>,
-    /// Cannot be written.
     pub read_only: bool,
-    /// Name of a cache or of a secret.
+    /// The name of the cache or secret.
     pub id: Option<String>,
-    /// Of a cache.
+    /// The sharing mode of a cache mount.
     pub sharing: Sharing,
-    /// Of a secret: without it, the build fails.
+    /// Whether the build fails if the secret was not passed.
     pub required: bool,
-    /// Of memory, in bytes.
+    /// The size limit of a tmpfs mount, in bytes.
     pub size: Option<u64>,
-    /// Permissions.
+    /// The permissions of the cache directory or secret file.
     pub mode: Option<u32>,
-    /// Owner.
     pub uid: Option<u32>,
-    /// Owner's group.
     pub gid: Option<u32>,
-    /// Variable that gets the secret.
+    /// The environment variable that receives the secret.
     pub env: Option<String>,
 }
 
-/// Judges a mount as written, as far as that is possible before variables are known.
+/// Validates a `--mount` value as far as possible before its variables are expanded.
 pub fn check(text: &str) -> Result<(), Problem> {
     if is_plain(text) { parse_mount(text, &|value| Ok(value.to_owned())).map(|_| ()) } else { parse_origin(text).map(|_| ()) }
 }
 
-/// The stage or image that a mount is from. It must not depend on variables, for it decides what has to be built.
+/// Returns the stage or image in a mount's `from` key. It may not contain variables, because it determines which stages are
+/// built.
 pub fn parse_origin(text: &str) -> Result<Option<String>, Problem> {
     let mut from = None;
     for field in split_fields(text) {
@@ -123,7 +120,7 @@ pub fn parse_origin(text: &str) -> Result<Option<String>, Problem> {
     Ok(from)
 }
 
-/// Refuses variables where none are possible.
+/// Returns a `from` value unchanged, or an error if it is empty or contains a variable.
 pub fn require_literal(what: &'static str, value: &str) -> Result<String, Problem> {
     if value.is_empty() {
         Err(Problem::EmptyFrom { what })
@@ -134,10 +131,10 @@ pub fn require_literal(what: &'static str, value: &str) -> Result<String, Proble
     }
 }
 
-/// Expands the variables of a value.
+/// A function that expands the variables in a value.
 pub type Expand<'a> = &'a dyn Fn(&str) -> Result<String, Problem>;
 
-/// Reads a mount.
+/// Parses a `--mount` value, and expands its variables with `expand`.
 pub fn parse_mount(text: &str, expand: Expand<'_>) -> Result<MountOptions, Problem> {
     let mut values: Vec<(&'static str, Option<String>)> = Vec::new();
     for field in split_fields(text) {
@@ -183,7 +180,7 @@ pub fn parse_mount(text: &str, expand: Expand<'_>) -> Result<MountOptions, Probl
     validate(options)
 }
 
-/// Refuses what lacks something.
+/// Checks that a secret mount identifies its secret, and does not have both `id` and `source`.
 fn validate(options: MountOptions) -> Result<MountOptions, Problem> {
     match options.kind {
         Type::Secret if options.id.is_some() && options.source.is_some() => Err(Problem::SecretTwice),
@@ -195,7 +192,7 @@ fn validate(options: MountOptions) -> Result<MountOptions, Problem> {
     }
 }
 
-/// Fields between commas; double quotes around a field hide commas, two of them inside are one.
+/// Splits a `--mount` value at commas, as in CSV: double quotes around a field protect commas, and `""` inside them is one quote.
 fn split_fields(text: &str) -> Vec<String> {
     let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
     let mut letters = text.chars().peekable();

@@ -1,4 +1,4 @@
-//! `ENV`, `LABEL` and `ARG`: names and values.
+//! Parses `ENV`, `LABEL` and `ARG`, whose arguments are names and values.
 
 use super::RawInstruction;
 use crate::{
@@ -15,7 +15,7 @@ pub fn parse_label(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
     parse_pairs("LABEL", "LABEL name=value", text).map(Verb::Label)
 }
 
-/// `A=b C="d e"`, or `A everything else` if the first word has no `=`.
+/// Parses pairs such as `A=b C="d e"`. If the first word has no `=`, it is the name and the rest of the line is the value.
 fn parse_pairs(instruction: &'static str, example: &'static str, text: &RawInstruction<'_>) -> Result<Vec<Pair>, Problem> {
     text.reject_flags(instruction)?;
     let rest = text.rest(instruction, example)?;

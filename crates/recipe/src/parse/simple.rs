@@ -1,4 +1,4 @@
-//! Instructions that are one text or a list of texts.
+//! Parses the instructions whose argument is a single string or a list of strings.
 
 use super::{RawInstruction, parse_trigger};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     value::{port, signal},
 };
 
-/// A JSON list, or words between blanks.
+/// Parses a JSON list, or else a list of words separated by whitespace.
 pub fn parse_list(rest: &str) -> Result<Vec<String>, Problem> {
     Ok(words::parse_exec_form(rest)?.unwrap_or_else(|| words::fields(rest)))
 }

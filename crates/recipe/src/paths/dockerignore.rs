@@ -1,14 +1,14 @@
-//! `.dockerignore`: what of the context is as good as not there. Also `--exclude`, which speaks the same language.
+//! Parses `.dockerignore`, which excludes files from the build context. `--exclude` uses the same syntax.
 
 use crate::{
     error::{Error, Location, Problem},
     paths::{glob::Pattern, path},
 };
 
-/// Most patterns: each path is compared with each.
+/// The maximum number of patterns. It is limited because every path is compared with every pattern.
 const MAX_PATTERNS: usize = 10_000;
 
-/// Patterns, the last that matches decides.
+/// A list of ignore patterns. The last pattern that matches a path decides whether the path is ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ignore {
     rules: Vec<Rule>,
@@ -17,12 +17,13 @@ pub struct Ignore {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     pattern: Pattern,
-    /// `!`: not ignored after all.
+    /// Whether the pattern starts with `!` and so re-includes the paths that it matches.
     is_negated: bool,
 }
 
 impl Ignore {
-    /// Reads a `.dockerignore`. Lines that begin with `#` are comments, `!` takes back, slashes at either end mean nothing.
+    /// Parses a `.dockerignore` file. `#` starts a comment line, `!` negates a pattern, and leading and trailing slashes are
+    /// ignored.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let text = api::primitives::text::normalise(text);
         let mut ignore = Self::default();
@@ -39,12 +40,13 @@ impl Ignore {
         Ok(ignore)
     }
 
-    /// The patterns of `--exclude`, each as a line of a `.dockerignore`.
+    /// Parses the patterns of `--exclude`, each like one line of `.dockerignore`.
     pub fn from_patterns(patterns: &[String]) -> Result<Self, Problem> {
         patterns.iter().map(|pattern| parse_rule(pattern.trim())).collect::<Result<_, _>>().map(|rules| Self { rules })
     }
 
-    /// Whether a path below the context's root is ignored: because it matches, or a directory above it does. The root never is.
+    /// Whether `path`, relative to the context's root, is ignored because it or a parent directory matches. The root is never
+    /// ignored.
     pub fn ignores(&self, path: &str) -> bool {
         let path = path::clean(path.trim_start_matches('/'));
         if path == "." {
@@ -52,7 +54,7 @@ impl Ignore {
         }
         let mut ignored = false;
         for rule in &self.rules {
-            // A pattern that would change nothing need not be asked.
+            // Skip rules that could not change the current result.
             if rule.is_negated == ignored && rule.pattern.matches_path_or_parent(&path) {
                 ignored = !rule.is_negated;
             }
@@ -60,7 +62,7 @@ impl Ignore {
         ignored
     }
 
-    /// Whether nothing below this directory can be wanted, so that nobody has to look into it.
+    /// Whether everything below `directory` is certain to be ignored, so that a directory walk can skip it.
     pub fn prunes(&self, directory: &str) -> bool {
         !self.rules.iter().any(|rule| rule.is_negated) && self.ignores(directory)
     }

@@ -1,29 +1,30 @@
-//! Patterns of paths: Go's `filepath.Match`, and the same with `**`, which `.dockerignore`, `--exclude` and `--parents` know.
+//! Glob patterns for paths, with the syntax of Go's `filepath.Match`. `.dockerignore`, `--exclude` and `--parents` also support
+//! `**`.
 
 use crate::error::Problem;
 
-/// Most bytes of a pattern: the longest path Linux knows.
+/// The maximum length of a pattern in bytes, equal to Linux's maximum path length.
 const MAX_PATTERN_BYTES: usize = 4096;
 
-/// A pattern, understood.
+/// A parsed glob pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern(Vec<Token>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
-    /// This character.
+    /// Matches exactly this character.
     Literal(char),
-    /// `?`: one character that is no slash.
+    /// `?`: matches one character other than a slash.
     AnyChar,
-    /// `*`: any characters that are no slashes.
+    /// `*`: matches any run of characters other than slashes.
     Star,
-    /// `**` at the end: any characters.
+    /// `**` at the end of a pattern: matches any characters, including slashes.
     DoubleStar,
-    /// `**/` is either nothing, or the next token, which this one precedes.
+    /// Marks the next token as optional. `**/` is parsed as this token followed by `Directories`.
     Optional,
-    /// Anything up to a slash.
+    /// Matches any text that ends in a slash.
     Directories,
-    /// `[a-z]`, `[^a-z]`: one of these, or none of these, and no slash.
+    /// `[a-z]` (`true`) or `[^a-z]` (`false`): matches one character inside or outside the ranges, but never a slash.
     Class(bool, Vec<(char, char)>),
 }
 
@@ -40,12 +41,12 @@ impl Token {
 }
 
 impl Pattern {
-    /// A pattern in which `**` is no more than `*`, for sources of `COPY` and `ADD`.
+    /// Parses a pattern in which `**` is the same as `*`, as in the sources of `COPY` and `ADD`.
     pub fn parse_flat(text: &str) -> Result<Self, Problem> {
         Self::parse(text, false)
     }
 
-    /// A pattern in which `**` reaches over slashes.
+    /// Parses a pattern in which `**` also matches slashes.
     pub fn parse_recursive(text: &str) -> Result<Self, Problem> {
         Self::parse(text, true)
     }
@@ -64,7 +65,8 @@ impl Pattern {
                     let slash = letters.next_if_eq(&'/').is_some();
                     match letters.peek() {
                         None => Token::DoubleStar,
-                        // `**.txt` at the very beginning takes any name with this end, as in Docker, if only plain letters follow.
+                        // As in Docker, a leading `**` followed only by literal characters (`**.txt`) matches any path with that
+                        // suffix.
                         Some(_) if !slash && tokens.is_empty() && !text[2..].contains(['*', '?', '[', ']', '\\']) => {
                             Token::DoubleStar
                         }
@@ -91,7 +93,7 @@ impl Pattern {
         path.chars().all(|c| walk.step(c)) && walk.is_complete()
     }
 
-    /// Whether the path matches, or a directory above it does.
+    /// Whether the path or one of its parent directories matches.
     pub fn matches_path_or_parent(&self, path: &str) -> bool {
         let mut walk = Matcher::new(&self.0);
         for c in path.chars() {
@@ -106,13 +108,13 @@ impl Pattern {
     }
 }
 
-/// A match that is going on: the places in the pattern where it may be. Takes at most as many steps as the pattern has characters
-/// times the path's.
+/// A match in progress, tracked as the set of token positions that are still possible (an NFA simulation). The cost is at most
+/// the pattern's length times the path's length.
 struct Matcher<'a> {
     tokens: &'a [Token],
     current: Vec<usize>,
     next: Vec<usize>,
-    /// For each place, the last turn in which it was reached.
+    /// For each token position, the last round in which it was reached.
     reached: Vec<usize>,
     round: usize,
 }
@@ -132,7 +134,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// What may be empty, is: the places behind it are reached too.
+    /// Ends a round. Also adds the position after each token that can match the empty string.
     fn finish_round(&mut self) {
         let mut index = 0;
         while let Some(place) = self.next.get(index).copied() {
@@ -151,7 +153,7 @@ impl<'a> Matcher<'a> {
         self.round += 1;
     }
 
-    /// Takes a character. False when nothing can match any more.
+    /// Consumes one character. Returns `false` when a match is no longer possible.
     fn step(&mut self, c: char) -> bool {
         let (at, tokens) = (std::mem::take(&mut self.current), self.tokens);
         for place in &at {
@@ -174,7 +176,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// Behind a `[`.
+/// Parses a character class, starting after its `[`.
 fn parse_class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, &'static str> {
     const UNCLOSED_MESSAGE: &str = "a [ is not closed";
     let wanted = letters.next_if_eq(&'^').is_none();
@@ -194,13 +196,13 @@ fn parse_class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result
     }
 }
 
-/// Whether a source of `COPY` or `ADD` means this path, both below the same root: Go's `filepath.Match`. False for what is no
-/// pattern.
+/// Whether a source pattern of `COPY` or `ADD` matches `path`, as in Go's `filepath.Match`. Both are relative to the same root.
+/// Returns `false` for an invalid pattern.
 pub fn matches(pattern: &str, path: &str) -> bool {
     Pattern::parse_flat(pattern).is_ok_and(|pattern| pattern.matches(path))
 }
 
-/// Whether a text has anything in it that makes it a pattern.
+/// Whether `text` contains an unescaped wildcard or character class.
 pub fn is_pattern(text: &str) -> bool {
     let mut letters = text.chars();
     while let Some(c) = letters.next() {

@@ -1,7 +1,7 @@
-//! Paths as text, cleaned without looking at any file system.
+//! Normalises paths as strings, without accessing the file system.
 
-/// The shortest path that means the same, as Go's `path.Clean`: no `.`, no inner `..`, no double or trailing slashes. An empty
-/// path is `.`; what climbs above an absolute root stays at the root.
+/// Returns the shortest equivalent path, like Go's `path.Clean`: without `.`, inner `..`, or repeated or trailing slashes. An
+/// empty path becomes `.`, and `..` at an absolute root is dropped.
 pub fn clean(path: &str) -> String {
     let absolute = path.starts_with('/');
     let mut parts: Vec<&str> = Vec::new();
@@ -22,27 +22,28 @@ pub fn clean(path: &str) -> String {
     }
 }
 
-/// The path below the root it is relative to: cleaned, without a leading slash, `.` for the root itself. Nothing, when it
-/// climbs out. A leading slash means the root, as it does in Dockerfiles.
+/// Returns `path` cleaned and relative to its root (`.` for the root itself), or `None` if it escapes the root. As in
+/// Dockerfiles, a leading slash refers to that root.
 pub fn relative_to_root(path: &str) -> Option<String> {
     let relative = clean(path.trim_start_matches('/'));
     (relative != ".." && !relative.starts_with("../")).then_some(relative)
 }
 
-/// The path below a root that nothing climbs above: cleaned, without a leading slash, `.` for the root itself.
+/// Returns `path` cleaned and relative to its root (`.` for the root itself). Any `..` that would escape the root is dropped.
 pub fn clamp_to_root(path: &str) -> String {
     let cleaned = clean(&format!("/{path}"));
     if cleaned == "/" { ".".to_owned() } else { cleaned.trim_start_matches('/').to_owned() }
 }
 
-/// The path seen from a directory, cleaned; a trailing slash, or a last `.` or `..`, says that it is a directory and leaves a slash.
+/// Resolves `path` against `directory` and cleans it. The result ends in a slash if `path` ends in a slash, `.` or `..`, which
+/// mark a directory.
 pub fn resolve(directory: &str, path: &str) -> String {
     let joined = if path.starts_with('/') { path.to_owned() } else { format!("/{directory}/{path}") };
     let cleaned = clean(&joined);
     if is_directory(path) && cleaned != "/" { format!("{cleaned}/") } else { cleaned }
 }
 
-/// Whether a path as written can only be a directory.
+/// Whether the form of `path` shows that it is a directory: it is empty, or ends in a slash, `.` or `..`.
 pub fn is_directory(path: &str) -> bool {
     path.is_empty() || path.ends_with('/') || matches!(path.rsplit('/').next(), Some("." | ".."))
 }

@@ -1,4 +1,4 @@
-//! Who needs whom.
+//! The dependency graph of a build's stages.
 
 use super::{StageId, names::StageNames};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
-/// That a stage is made from something, because of a line.
+/// A dependency of a stage on an origin, with the line that causes it.
 #[derive(Clone, Debug)]
 pub struct Edge {
     pub stage: StageId,
@@ -16,7 +16,7 @@ pub struct Edge {
     pub line: u32,
 }
 
-/// For each stage those it needs, with the first line that says so.
+/// Maps each stage to the stages that it depends on, each with the first line that causes the dependency.
 #[derive(Debug, Default)]
 pub struct Graph(BTreeMap<StageId, BTreeMap<StageId, u32>>);
 
@@ -33,7 +33,7 @@ impl Graph {
         self.0.get(&stage).into_iter().flat_map(BTreeMap::keys).copied()
     }
 
-    /// The stage and everything it needs.
+    /// Returns `from` and all of its transitive dependencies.
     pub fn reachable(&self, from: StageId) -> BTreeSet<StageId> {
         let mut reached = BTreeSet::from([from]);
         let mut next = vec![from];
@@ -43,12 +43,13 @@ impl Graph {
         reached
     }
 
-    /// Refuses stages that need themselves, and stages that need one below.
+    /// Rejects dependency cycles, and dependencies on a stage that is defined later in the file.
     pub fn check(&self, file: &Dockerfile) -> Result<(), Error> {
         let names = StageNames::new(file);
         let mut below = None;
         for (from, needs) in &self.0 {
-            // At most one edge of each stage is followed: where one stage needs one below, that is wrong in any case.
+            // Follow at most one edge per stage: any dependency on a later stage is an error, whether or not it is part of a
+            // cycle.
             let Some((to, line)) = needs.iter().find(|(to, _)| *to >= from) else { continue };
             if let Some(path) = self.shortest_path(*to, *from) {
                 let chain: Vec<String> = std::iter::once(*from).chain(path).map(|id| names.display_name(id)).collect();
@@ -62,7 +63,7 @@ impl Graph {
         Err(file.location(line).error(Problem::StageBelow { name: names.display_name(to), line: defined_at }))
     }
 
-    /// A shortest way from one stage to another along what they need, both included.
+    /// Returns a shortest dependency path from `from` to `to`, including both.
     fn shortest_path(&self, from: StageId, to: StageId) -> Option<Vec<StageId>> {
         let mut before: BTreeMap<StageId, StageId> = BTreeMap::from([(from, from)]);
         let mut next = VecDeque::from([from]);

@@ -1,4 +1,4 @@
-//! Which stages have to be built, from what, and in which order.
+//! Plans a build: which stages are needed, what they are built from, and in which order.
 
 mod graph;
 mod names;
@@ -27,26 +27,26 @@ use std::{
     sync::Arc,
 };
 
-/// What a build is asked for.
+/// The options of one build.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The stage to build, by name or number; the last when nothing is said.
+    /// The stage to build, by name or number. The default is the last stage.
     pub target: Option<String>,
-    /// `--build-arg`.
+    /// The values of `--build-arg`, by name.
     pub build_args: BTreeMap<String, String>,
-    /// What the image shall run on.
+    /// The platform that the image is built for.
     pub platform: Platform,
-    /// What the builder runs on.
+    /// The platform that the builder runs on.
     pub build_platform: Platform,
-    /// `ONBUILD` triggers of base images, by normalised name, as far as they are known. They may need further stages: when an
-    /// image turns out to have some, plan again with them.
+    /// The `ONBUILD` triggers of base images that are known so far, by normalised image name. Triggers may need further stages,
+    /// so the caller must plan again when a base image turns out to have some.
     pub triggers: BTreeMap<String, Vec<String>>,
-    /// `--label`: labels of the image that is asked for, beside its own.
+    /// The values of `--label`, which are added to the labels of the final image.
     pub labels: BTreeMap<String, String>,
 }
 
 impl Options {
-    /// The last stage, for the platform it is built on, without arguments.
+    /// Creates options that build the last stage for the builder's own platform, without build arguments.
     pub fn new(platform: Platform) -> Self {
         let build_platform = platform.clone();
         Self {
@@ -60,52 +60,50 @@ impl Options {
     }
 }
 
-/// What a stage begins from.
+/// The base that a stage is built on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Base {
-    /// An image, by its normalised name.
+    /// An image, identified by its normalised name.
     Image(String),
     /// Another stage of the plan.
     Stage(StageId),
-    /// Nothing.
+    /// An empty file system (`FROM scratch`).
     Scratch,
 }
 
 /// A stage that has to be built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stage {
-    /// Which.
     pub id: StageId,
-    /// Its name, if it has one.
+    /// The name from `FROM … AS name`, if any.
     pub name: Option<String>,
-    /// Line of its `FROM`.
+    /// The line number of the stage's `FROM`.
     pub line: u32,
-    /// What it begins from.
     pub base: Base,
-    /// What it runs on.
+    /// The platform that the stage is built for.
     pub platform: Platform,
-    /// Stages that have to be complete first: its base, and those it copies or mounts from.
+    /// The stages that must be built first: the base stage, and any that this stage copies or mounts from.
     pub needs: BTreeSet<StageId>,
-    /// Images it copies or mounts from.
+    /// The images that this stage copies or mounts from.
     pub images: BTreeSet<String>,
-    /// What it does, its base's triggers not included; see [`crate::StageState::instructions`].
+    /// The stage's own instructions, without its base's `ONBUILD` triggers; see [`crate::StageState::instructions`].
     pub instructions: Vec<Instruction>,
 }
 
-/// The stages of a build, each after those it needs.
+/// The stages that a build needs, in dependency order.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// In an order in which they can be built one after the other; the target is the last.
+    /// The stages in an order in which they can be built sequentially. The target is last.
     pub stages: Vec<Stage>,
-    /// What the image is made of.
+    /// The stage that becomes the final image.
     pub target: StageId,
-    /// Build arguments that nothing in the file asks for.
+    /// The build arguments that were passed but that the file does not declare.
     pub unused: Vec<String>,
     pub(crate) scope: Arc<Scope>,
 }
 
 impl Plan {
-    /// Decides what has to be built.
+    /// Plans the stages that are needed to build the target of `file`.
     pub fn new(file: &Dockerfile, options: &Options) -> Result<Self, Error> {
         let names = StageNames::new(file);
         let target = find_target(file, &names, options)?;
@@ -129,18 +127,19 @@ impl Plan {
         Ok(Self { stages, target, unused, scope: Arc::new(scope) })
     }
 
-    /// A stage of the plan.
+    /// Returns the stage with this id, if it is part of the plan.
     pub fn stage(&self, id: StageId) -> Option<&Stage> {
         self.stages.iter().find(|stage| stage.id == id)
     }
 
-    /// Stages that are not complete, but everything they need is: those can be built side by side.
+    /// Returns the unbuilt stages whose dependencies are all in `complete`. They can be built in parallel.
     pub fn ready(&self, complete: &BTreeSet<StageId>) -> Vec<StageId> {
         let ready = |stage: &&Stage| !complete.contains(&stage.id) && stage.needs.is_subset(complete);
         self.stages.iter().filter(ready).map(|stage| stage.id).collect()
     }
 
-    /// Images the plan begins or copies from, with their platforms: a stage can choose that of its base; others have the image's.
+    /// Returns the images that the plan uses, with their platforms. A base image has its stage's platform, and images that are
+    /// copied or mounted from have the build's target platform.
     pub fn images(&self) -> BTreeSet<(String, Platform)> {
         let mut images = BTreeSet::new();
         for stage in &self.stages {
@@ -152,13 +151,13 @@ impl Plan {
         images
     }
 
-    /// The stage whose name is nearest to that of an image, for when there is no such image.
+    /// Returns the stage name that is most similar to `image`, as a suggestion when the image does not exist.
     pub fn nearest_stage(&self, image: &str) -> Option<&str> {
         nearest(image.strip_suffix(":latest").unwrap_or(image), self.scope.names.all())
     }
 }
 
-/// The instruction that gives an image these labels. In single quotes nothing means anything else than itself.
+/// Creates a `LABEL` instruction that sets `labels`. Names and values are single-quoted, so that they are not expanded.
 fn label_instruction(labels: &BTreeMap<String, String>, line: u32) -> Instruction {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\"'\"'"));
     let pairs = labels.iter().map(|(name, value)| Pair { name: quoted(name), value: quoted(value), legacy: false });
@@ -166,7 +165,7 @@ fn label_instruction(labels: &BTreeMap<String, String>, line: u32) -> Instructio
     Instruction { first: line, last: line, text: format!("LABEL{text}"), verb: Verb::Label(pairs.collect()) }
 }
 
-/// Which stage is asked for.
+/// Returns the stage that `options` selects as the target, by default the last one.
 fn find_target(file: &Dockerfile, names: &StageNames, options: &Options) -> Result<StageId, Error> {
     let last = StageId(file.sections.len().saturating_sub(1));
     let Some(name) = options.target.as_deref().filter(|name| !name.is_empty()) else { return Ok(last) };
@@ -177,7 +176,7 @@ fn find_target(file: &Dockerfile, names: &StageNames, options: &Options) -> Resu
     })
 }
 
-/// A stage with its base, but without what it copies from.
+/// Creates a stage with its base and platform resolved, but without its dependencies.
 fn draft_stage(scope: &Scope, section: &Section, id: StageId, earlier_stages: &[Stage]) -> Result<Stage, Problem> {
     let base = scope.resolve_base(&section.opening.base, id)?;
     let platform = match (&section.opening.platform, &base) {
@@ -190,7 +189,7 @@ fn draft_stage(scope: &Scope, section: &Section, id: StageId, earlier_stages: &[
     Ok(Stage { id, name, line: section.first, base, platform, needs: BTreeSet::new(), images: BTreeSet::new(), instructions })
 }
 
-/// Everything a stage is made from, with the lines that say so.
+/// Returns a stage's dependencies on other stages and images, each with the line that causes it.
 fn dependency_edges(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<Edge>, Error> {
     let mut edges = Vec::new();
     if let Base::Stage(base) = stage.base {
@@ -215,7 +214,7 @@ fn dependency_edges(scope: &Scope, stage: &Stage, options: &Options) -> Result<V
     Ok(edges)
 }
 
-/// What a stage does, with what the triggers of its base do, as far as they are known.
+/// Returns the known `ONBUILD` triggers of a stage's base, followed by the stage's own instructions, each with its line number.
 fn verbs_with_triggers(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<(Verb, u32)>, Error> {
     let triggers = match &stage.base {
         Base::Image(name) => options.triggers.get(name).cloned().unwrap_or_default(),
@@ -227,7 +226,7 @@ fn verbs_with_triggers(scope: &Scope, stage: &Stage, options: &Options) -> Resul
     Ok(triggers.into_iter().chain(stage.instructions.iter().map(|one| (one.verb.clone(), one.first))).collect())
 }
 
-/// The stage, knowing what it needs.
+/// Fills in the stage's `needs` and `images` from `edges`.
 fn with_dependencies(mut stage: Stage, edges: &[Edge]) -> Stage {
     for edge in edges {
         match &edge.origin {

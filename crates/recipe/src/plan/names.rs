@@ -1,10 +1,10 @@
-//! Names and numbers of stages.
+//! Looks up stages by name or number.
 
 use crate::dockerfile::Dockerfile;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A stage: which `FROM` of the file, counted from 0.
+/// Identifies a stage by the position of its `FROM` in the file, counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StageId(pub usize);
@@ -15,7 +15,7 @@ impl fmt::Display for StageId {
     }
 }
 
-/// All names of a file, by number.
+/// The optional names of a file's stages, indexed by stage number.
 #[derive(Clone, Debug)]
 pub struct StageNames(Vec<Option<String>>);
 
@@ -24,27 +24,27 @@ impl StageNames {
         Self(file.sections.iter().map(|section| section.opening.name.clone()).collect())
     }
 
-    /// How many stages there are.
+    /// Returns the number of stages, including unnamed ones.
     pub const fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// Those that have a name.
+    /// Returns the names of all named stages.
     pub fn all(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flatten().map(String::as_str)
     }
 
-    /// What a stage is called: by its name, or its number.
+    /// Returns the stage's name, or its number if it has no name.
     pub fn display_name(&self, id: StageId) -> String {
         self.0.get(id.0).cloned().flatten().unwrap_or_else(|| id.to_string())
     }
 
-    /// A stage by name, in capital or small letters.
+    /// Finds a stage by name, ignoring case.
     pub fn by_name(&self, name: &str) -> Option<StageId> {
         self.0.iter().position(|own| own.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(name))).map(StageId)
     }
 
-    /// A stage by name or number.
+    /// Finds a stage by name or number.
     pub fn find(&self, name: &str) -> Option<StageId> {
         let number = || name.parse::<usize>().ok().filter(|number| *number < self.count()).map(StageId);
         self.by_name(name).or_else(number)

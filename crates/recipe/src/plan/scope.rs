@@ -1,4 +1,4 @@
-//! What all stages of a build share: names of stages, arguments before the first `FROM`, arguments that were passed.
+//! The scope that all stages of a build share: stage names, global arguments and the values of `--build-arg`.
 
 use super::{Base, Options, StageId, names::StageNames};
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 use api::error::suggest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Arguments that need not be declared: they reach commands as variables, and are not part of what a step is.
+/// Build arguments that need no `ARG`. They are passed to commands as environment variables, and are not part of the cache key.
 pub const PROXY_ARGS: [&str; 10] = [
     "HTTP_PROXY",
     "http_proxy",
@@ -30,24 +30,24 @@ pub const PROXY_ARGS: [&str; 10] = [
     "all_proxy",
 ];
 
-/// What all stages share.
+/// The names, arguments and settings that all stages of a build share.
 #[derive(Clone, Debug)]
 pub struct Scope {
     pub kind: Kind,
     pub escape: char,
     pub names: StageNames,
-    /// What stages run on that say nothing else.
+    /// The default platform, for stages without `--platform`.
     pub platform: Platform,
-    /// Arguments that were passed.
+    /// The values of `--build-arg`, by name.
     pub build_args: BTreeMap<String, String>,
-    /// Arguments before the first `FROM`, and those of the platforms.
+    /// The arguments that are declared before the first `FROM`, and the predefined platform arguments.
     pub globals: BTreeMap<String, String>,
-    /// `ONBUILD` of each section.
+    /// The `ONBUILD` triggers of each stage, indexed by stage number.
     triggers: Vec<Vec<String>>,
 }
 
 impl Scope {
-    /// Expands the arguments before the first `FROM`.
+    /// Creates the scope, and expands the arguments before the first `FROM`.
     pub fn new(file: &Dockerfile, options: &Options, names: StageNames, target: StageId) -> Result<Self, Error> {
         let mut globals: BTreeMap<String, String> = BTreeMap::new();
         globals.extend(options.platform.variables("TARGET"));
@@ -73,12 +73,12 @@ impl Scope {
         Ok(scope)
     }
 
-    /// A place in the file.
+    /// Returns the location of `line` in the file, for error messages.
     pub const fn location(&self, line: u32) -> Location {
         Location::Line(self.kind, line)
     }
 
-    /// Sets an argument. Returns how long its value is.
+    /// Declares a global argument. Returns the length of its value in bytes.
     fn declare(&mut self, argument: &Argument) -> Result<usize, Problem> {
         let value = match (self.build_args.get(&argument.name), &argument.default) {
             (Some(passed), _) => Some(passed.clone()),
@@ -92,12 +92,12 @@ impl Scope {
         Ok(size)
     }
 
-    /// Expands what stands before or in a `FROM`.
+    /// Expands global arguments in text that appears before or in a `FROM`.
     fn expand(&self, text: &str) -> Result<String, Problem> {
         Ok(expand::word(text, self.escape, &|name| self.globals.get(name).cloned())?)
     }
 
-    /// What a `FROM` begins from: a stage above, nothing, or an image.
+    /// Resolves the base in the `FROM` of stage `current`: an earlier stage, `scratch` or an image.
     pub fn resolve_base(&self, text: &str, current: StageId) -> Result<Base, Problem> {
         let name = self.expand(text)?;
         if name.is_empty() {
@@ -113,12 +113,12 @@ impl Scope {
         }
     }
 
-    /// The platform a `FROM` asks for.
+    /// Expands and parses the `--platform` value of a `FROM`.
     pub fn resolve_platform(&self, text: &str) -> Result<Platform, Problem> {
         self.expand(text)?.parse()
     }
 
-    /// What `--from` means: a stage by number or name, nothing, or an image.
+    /// Resolves a `--from` value to a stage (by number or name), `scratch` or an image. `what` names the flag in errors.
     pub fn resolve_origin(&self, what: &'static str, name: &str) -> Result<Origin, Problem> {
         if !name.is_empty() && name.bytes().all(|b| b.is_ascii_digit()) {
             let count = self.names.count();
@@ -136,12 +136,12 @@ impl Scope {
         }
     }
 
-    /// `ONBUILD` of a stage.
+    /// Returns the `ONBUILD` triggers that a stage declares.
     pub fn triggers(&self, stage: StageId) -> Vec<String> {
         self.triggers.get(stage.0).cloned().unwrap_or_default()
     }
 
-    /// Arguments that were passed, and nobody asks for.
+    /// Returns the build arguments that were passed but are neither declared nor predefined.
     pub fn unused_args(&self, file: &Dockerfile) -> Vec<String> {
         let sections = file.sections.iter().flat_map(|section| declared_args(&section.instructions));
         let known: BTreeSet<&str> =
@@ -155,7 +155,7 @@ fn onbuild_text(instruction: &Instruction) -> Option<String> {
     if let Verb::Onbuild(text) = &instruction.verb { Some(text.clone()) } else { None }
 }
 
-/// Arguments, with the lines that declare them.
+/// Returns the arguments that `instructions` declare, each with its line number.
 fn declared_args(instructions: &[Instruction]) -> impl Iterator<Item = (&Argument, u32)> {
     instructions.iter().flat_map(|one| {
         let list = if let Verb::Arg(list) = &one.verb { list.as_slice() } else { &[] };

@@ -1,8 +1,8 @@
-//! What is wrong is refused with one sentence, and its line.
+//! Tests that invalid Dockerfiles are rejected with a clear message and a line number.
 
 use super::render;
 
-/// Each file is refused with this sentence.
+/// Asserts that each Dockerfile fails with exactly the message that is paired with it.
 fn assert_rejected(cases: &[(&str, &str)]) {
     for (text, expected) in cases {
         assert_eq!(render(text), *expected, "{text}");

@@ -1,4 +1,4 @@
-//! A Dockerfile in the manner of 2017, as it is found in articles: `MAINTAINER`, archives added, services in a start script.
+//! Tests a Dockerfile in the style of 2017 tutorials: `MAINTAINER`, archives in `ADD`, and services in a start script.
 
 use super::render;
 use insta::assert_snapshot;

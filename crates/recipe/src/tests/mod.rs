@@ -1,4 +1,4 @@
-//! Whole files: what they come to, step by step, and what is said about wrong ones.
+//! Tests that evaluate whole Dockerfiles and compare their steps or errors, and the helpers for those tests.
 
 mod errors;
 mod legacy_style;
@@ -18,12 +18,12 @@ use std::{
     fmt::{self, Write as _},
 };
 
-/// Options for an ordinary build.
+/// Returns the default build options, for `linux/amd64`.
 pub fn options() -> Options {
     Options::new(Platform::linux("amd64"))
 }
 
-/// What an image's configuration is, in these tests.
+/// Returns the mock configuration of a base image.
 pub fn base_config(image: &str) -> Config {
     let list = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     match image {
@@ -40,12 +40,12 @@ pub fn base_config(image: &str) -> Config {
     }
 }
 
-/// A file, built: every stage with its steps, and the configuration of the last. Or what is said about it.
+/// Evaluates a Dockerfile and renders each stage's steps and the final configuration, or the error message.
 pub fn render(text: &str) -> String {
     render_with(text, &options())
 }
 
-/// The same, with options.
+/// Like `render`, with explicit build options.
 pub fn render_with(text: &str, options: &Options) -> String {
     match parse(text) {
         Ok(file) => render_file(&file, options),
@@ -53,7 +53,7 @@ pub fn render_with(text: &str, options: &Options) -> String {
     }
 }
 
-/// The same, of a file that has been read.
+/// Like `render_with`, for a file that is already parsed.
 pub fn render_file(file: &Dockerfile, options: &Options) -> String {
     build(file, options).unwrap_or_else(|error| error.to_string())
 }
@@ -88,7 +88,7 @@ fn build(file: &Dockerfile, options: &Options) -> Result<String, crate::Error> {
     Ok(text)
 }
 
-/// An effect in one line, as far as it is not what one expects anyway.
+/// Formats an effect compactly, without the fields that have their usual values.
 struct EffectSummary<'a>(&'a Effect);
 
 impl fmt::Display for EffectSummary<'_> {

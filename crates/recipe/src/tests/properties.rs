@@ -1,10 +1,10 @@
-//! What always holds, for any text.
+//! Property tests: parsing never panics, and printed files parse back to the same instructions.
 
 use super::{options, render_file};
 use crate::{Dockerfile, Ignore, parse, parse_recipe};
 use proptest::prelude::*;
 
-/// A file without where everything stands.
+/// Clears the line numbers and source text of a file, so that only the instructions are compared.
 fn without_positions(mut file: Dockerfile) -> Dockerfile {
     for section in &mut file.sections {
         (section.first, section.last, section.text) = (0, 0, String::new());
@@ -16,8 +16,8 @@ fn without_positions(mut file: Dockerfile) -> Dockerfile {
     file
 }
 
-/// Reads what was printed, and compares. A text that ends in a lone escape character, as it can at the end of a file, cannot be
-/// printed so that it does not continue.
+/// Checks that printing and reparsing `file` gives the same instructions. Skips files with a line that ends in a lone escape
+/// character (valid at the end of a file), because it would be printed as a line continuation.
 fn check_round_trip(file: Dockerfile) -> Result<(), TestCaseError> {
     let printed = file.to_string();
     let escape = file.escape;
@@ -30,7 +30,7 @@ fn check_round_trip(file: Dockerfile) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// Words that instructions are made of, with everything that is special in them.
+/// Generates instruction arguments that are rich in special characters.
 fn word() -> impl Strategy<Value = String> {
     let special = prop::sample::select(vec![
         "$x", "${x}", "${x:-y}", "'", "\"", "\\", "`", "a", "b c", "=", "/", "./", "*", "[\"a\"]", "[", "<<E", "--", "--link",
@@ -93,7 +93,7 @@ fn flags_do_not_hide_or_start_heredocs() {
             check_round_trip(read(&format!("# escape={escape}\nFROM a\n{begun}"))).unwrap();
         }
     }
-    // What escapes is no quote.
+    // An escaped quote does not open a quoted string.
     check_round_trip(read("FROM a\nCOPY --from=b\\\" c")).unwrap();
     check_round_trip(read("# escape=`\nFROM a\nCOPY --from=b`\" c")).unwrap();
 }

@@ -1,4 +1,4 @@
-//! Several stages: which are built, from what, and with what.
+//! Tests of multi-stage builds: which stages are planned, on which bases, and with which dependencies.
 
 use super::{options, render, render_with};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 use insta::assert_snapshot;
 use std::collections::BTreeSet;
 
-/// Stages of the plan with what they need.
+/// Renders each planned stage with its base, platform and dependencies, or the error message.
 fn render_plan(text: &str, options: &Options) -> String {
     let plan = match parse(text).and_then(|file| Plan::new(&file, options)) {
         Ok(plan) => plan,

@@ -1,4 +1,4 @@
-//! One stage: instructions and what they come to.
+//! Tests of single-stage Dockerfiles: the effect of each instruction.
 
 use super::{options, render, render_with};
 use insta::assert_snapshot;

@@ -1,4 +1,4 @@
-//! Files that look odd and are right.
+//! Tests of Dockerfiles that are valid despite unusual syntax.
 
 use super::render;
 use insta::assert_snapshot;

@@ -1,6 +1,6 @@
-//! Durations as Docker's files write them: `30s`, `1m30s`, `1.5h`, `100ms`.
+//! Parses and formats durations in Docker's notation: `30s`, `1m30s`, `1.5h`, `100ms`.
 
-/// Units, longest name first, with their nanoseconds.
+/// The duration units, longest name first, with their lengths in nanoseconds.
 const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -12,7 +12,7 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3_600_000_000_000),
 ];
 
-/// Nanoseconds; nothing when it is no duration or does not fit.
+/// Parses a duration into nanoseconds. Returns `None` if the text is invalid or the value overflows.
 pub fn parse_nanoseconds(text: &str) -> Option<u64> {
     if text == "0" {
         return Some(0);
@@ -29,7 +29,7 @@ pub fn parse_nanoseconds(text: &str) -> Option<u64> {
     (!text.is_empty()).then_some(total)
 }
 
-/// `digits`, with at most one point, times the scale.
+/// Parses a decimal number, which may have a fraction, and multiplies it by `scale`.
 fn parse_scaled(digits: &str, scale: u64) -> Option<u64> {
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let plain = |part: &str| part.len() <= 18 && part.bytes().all(|b| b.is_ascii_digit());
@@ -42,7 +42,7 @@ fn parse_scaled(digits: &str, scale: u64) -> Option<u64> {
     u64::try_from(value).ok().filter(|value| i64::try_from(*value).is_ok())
 }
 
-/// As a Dockerfile would write it: whole units, largest first.
+/// Formats a duration in Dockerfile notation, with whole units and the largest unit first.
 pub fn format_duration(nanoseconds: u64) -> String {
     let units =
         [("h", 3_600_000_000_000), ("m", 60_000_000_000), ("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000), ("ns", 1)];

@@ -1,26 +1,26 @@
-//! Permissions as `--chmod` takes them: octal, or as chmod's symbols, which depend on what the file had.
+//! Parses and applies `--chmod` values: octal modes, or chmod's symbolic modes, which depend on the file's current permissions.
 
 use crate::error::Problem;
 use serde::{Deserialize, Serialize};
 
-/// What becomes of a file's permissions.
+/// A change to a file's permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Exactly these.
+    /// Sets exactly these permission bits.
     Octal(u32),
-    /// `u=rwX,go=rX`: in order.
+    /// Symbolic clauses such as `u=rwX,go=rX`, applied in order.
     Symbolic(Vec<Clause>),
 }
 
-/// One change of symbolic permissions.
+/// One clause of a symbolic mode, such as `go+r`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clause {
-    /// For whom: bits of the user (4), the group (2), others (1).
+    /// The affected classes as a bit mask: user (4), group (2), others (1).
     who: u8,
-    /// `+`, `-` or `=`.
+    /// The operator: `+`, `-` or `=`.
     change: char,
-    /// Letters of `rwxXst`, or one of `ugo` to copy from.
+    /// The permission letters out of `rwxXst`, or one of `u`, `g` and `o` to copy that class's permissions.
     what: String,
 }
 
@@ -31,7 +31,7 @@ const STICKY: u32 = 0o1000;
 const ANY_EXECUTE: u32 = 0o111;
 
 impl Mode {
-    /// Reads what `--chmod` says.
+    /// Parses the value of `--chmod`.
     pub fn parse(text: &str) -> Result<Self, Problem> {
         let wrong = || Problem::Mode { text: text.to_owned() };
         if text.starts_with(|c: char| c.is_ascii_digit()) {
@@ -45,7 +45,7 @@ impl Mode {
         Ok(Self::Symbolic(clauses))
     }
 
-    /// The permissions of a file that had these.
+    /// Returns the new permissions of a file whose current permissions are `current`.
     pub fn apply(&self, current: u32, is_directory: bool) -> u32 {
         match self {
             Self::Octal(bits) => *bits,
@@ -56,7 +56,7 @@ impl Mode {
     }
 }
 
-/// `go+rX-w`: for whom, then one or more changes.
+/// Parses one comma-separated part of a symbolic mode, such as `go+rX-w`, and appends a clause for each operator.
 fn parse_clauses(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
     let begin = part.find(['+', '-', '='])?;
     let (who, mut rest) = part.split_at(begin);
@@ -92,7 +92,7 @@ impl Clause {
         }
     }
 
-    /// The bits these people have at all, and those that are meant.
+    /// Returns the mask of all bits of the affected classes, and the bits that this clause names.
     fn bits(&self, current: u32, is_directory: bool) -> (u32, u32) {
         let (mut who, mut wanted) = (0, 0);
         let permissions = self.permissions(current, is_directory);
@@ -109,7 +109,7 @@ impl Clause {
         (who, wanted)
     }
 
-    /// Three bits: read, write, execute.
+    /// Returns the read, write and execute bits that this clause names, as one octal digit.
     fn permissions(&self, current: u32, is_directory: bool) -> u32 {
         let one = |c| match c {
             'r' => 4,

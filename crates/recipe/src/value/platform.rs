@@ -1,35 +1,35 @@
-//! Platforms: `linux/amd64`, `linux/arm/v7`, and the variables that stand for them.
+//! Parses platforms such as `linux/amd64` and `linux/arm/v7`, and defines their predefined build arguments.
 
 use crate::error::Problem;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// What an image runs on.
+/// The operating system and CPU architecture that an image runs on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Platform {
-    /// `linux`.
+    /// The operating system, always `linux`.
     pub os: String,
-    /// As image configurations name it: `amd64`, `arm64`.
+    /// The architecture as named in image configurations, such as `amd64` or `arm64`.
     pub architecture: String,
-    /// `v7`, or empty.
+    /// The CPU variant, such as `v7`. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub variant: String,
 }
 
-/// Architectures that may stand alone, without `linux/`.
+/// The architectures that may be written without the `linux/` prefix.
 const ARCHITECTURES: [&str; 10] = ["386", "amd64", "arm", "arm64", "loong64", "mips64le", "ppc64le", "riscv64", "s390x", "wasm"];
 
-/// Systems that may stand alone, and are none we build for.
+/// Operating systems that are recognised without an architecture, so that they can be reported as unsupported.
 const UNSUPPORTED_SYSTEMS: [&str; 6] = ["windows", "darwin", "macos", "freebsd", "openbsd", "netbsd"];
 
 impl Platform {
-    /// Linux on this architecture.
+    /// Returns the Linux platform for `architecture`.
     pub fn linux(architecture: &str) -> Self {
         let (architecture, variant) = normalise_architecture(architecture, "");
         Self { os: "linux".to_owned(), architecture, variant }
     }
 
-    /// The variables of this platform, named with a prefix: `TARGET`, `BUILD`.
+    /// Returns the predefined build arguments for this platform, such as `TARGETARCH`. `prefix` is `TARGET` or `BUILD`.
     pub fn variables(&self, prefix: &str) -> [(String, String); 4] {
         [
             (format!("{prefix}PLATFORM"), self.to_string()),
@@ -69,7 +69,7 @@ impl FromStr for Platform {
     }
 }
 
-/// The one name of an architecture that has several.
+/// Converts an architecture and variant to their canonical names, such as `x86_64` to `amd64`.
 fn normalise_architecture(architecture: &str, variant: &str) -> (String, String) {
     let (architecture, variant) = (architecture.to_ascii_lowercase(), variant.to_ascii_lowercase());
     let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {

@@ -1,26 +1,25 @@
-//! Ports as `EXPOSE` writes them: `80`, `53/udp`, `8000-8010/tcp`.
+//! Parses the ports of `EXPOSE`: `80`, `53/udp`, `8000-8010/tcp`.
 
 use crate::{error::Problem, suggest};
 use std::ops::RangeInclusive;
 
-/// Ports of one protocol.
+/// A range of ports with one protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ports {
-    /// Numbers.
     pub numbers: RangeInclusive<u16>,
-    /// In small letters.
+    /// The protocol in lower case: `tcp`, `udp` or `sctp`.
     pub protocol: String,
 }
 
 impl Ports {
-    /// `80/tcp` for each.
+    /// Returns each port of the range in the form `80/tcp`.
     pub fn config_keys(&self) -> impl Iterator<Item = String> {
         self.numbers.clone().map(|port| format!("{port}/{}", self.protocol))
     }
 }
 
-/// Understands one word. What is written before a colon (`8080:80`) says where to publish, which an image cannot do; Docker reads
-/// over it, and so do we.
+/// Parses one argument of `EXPOSE`. As in Docker, a host part before a colon (`8080:80`) is ignored, because an image cannot
+/// publish ports.
 pub fn parse_ports(word: &str) -> Result<Ports, Problem> {
     let wrong = || Problem::Port { word: word.to_owned() };
     let inner = word.rsplit(':').next().unwrap_or(word);
@@ -41,7 +40,7 @@ pub fn parse_ports(word: &str) -> Result<Ports, Problem> {
     Ok(Ports { numbers: first..=last, protocol })
 }
 
-/// A port's number, from 1.
+/// Parses a port number from 1 to 65535.
 pub fn parse_number(text: &str) -> Option<u16> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     text.parse().ok().filter(|number| digits && *number > 0)

@@ -1,19 +1,19 @@
-//! Names of signals, as `STOPSIGNAL` takes them.
+//! Validates the signal names and numbers of `STOPSIGNAL`.
 
 use crate::error::Problem;
 use api::error::suggest::nearest;
 
-/// Signals of Linux that have names, without `SIG`.
+/// The names of Linux signals, without the `SIG` prefix.
 const NAMES: [&str; 33] = [
     "ABRT", "ALRM", "BUS", "CHLD", "CLD", "CONT", "FPE", "HUP", "ILL", "INT", "IO", "IOT", "KILL", "PIPE", "POLL", "PROF", "PWR",
     "QUIT", "SEGV", "STKFLT", "STOP", "SYS", "TERM", "TRAP", "TSTP", "TTIN", "TTOU", "URG", "USR1", "USR2", "VTALRM", "WINCH",
     "XCPU",
 ];
 
-/// Largest number of a signal.
+/// The highest signal number.
 const MAX_SIGNAL: u8 = 64;
 
-/// Refuses what is no signal: a number, or a name with or without `SIG`, also `RTMIN+3` and `RTMAX-1`.
+/// Checks that `text` is a signal: a number, or a name with or without `SIG`, including forms such as `RTMIN+3` and `RTMAX-1`.
 pub fn check(text: &str) -> Result<(), Problem> {
     if text.bytes().all(|b| b.is_ascii_digit()) {
         let number = text.parse::<u8>().ok().filter(|number| (1..=MAX_SIGNAL).contains(number));

@@ -1,5 +1,5 @@
-//! A container's share of its server's disks: the kernel knows them by numbers, and has other files for it in each kind of cgroups
-//! (cgroup-v1/blkio-controller.rst, cgroup-v2.rst).
+//! Block I/O weights and limits of a container. The kernel identifies disks by device number, and cgroups v1 and v2 use different
+//! files (cgroup-v1/blkio-controller.rst, cgroup-v2.rst).
 
 use crate::{Error, Result, cgroup::CgroupLayout};
 use api::spec::{DeviceIoLimits, DiskIoLimits};
@@ -9,15 +9,16 @@ use std::{
     path::Path,
 };
 
-/// A value for each of these files that there is: which one counts depends on how the disk is driven.
+/// One I/O setting, with its value for each cgroup file that may implement it. Which file takes effect depends on the disk's I/O
+/// scheduler.
 #[derive(Debug, PartialEq, Eq)]
 struct IoSetting {
-    /// Said when there is none of them.
+    /// The name of the setting in the error message if none of the files exists.
     description: &'static str,
     files: Vec<(&'static str, String)>,
 }
 
-/// Holds a new cgroup to its share.
+/// Applies I/O weights and limits to a new cgroup.
 pub fn apply(layout: &CgroupLayout, path: &str, disks: &DiskIoLimits) -> Result<()> {
     if *disks == DiskIoLimits::default() {
         return Ok(());
@@ -28,7 +29,8 @@ pub fn apply(layout: &CgroupLayout, path: &str, disks: &DiskIoLimits) -> Result<
     settings(layout, disks.weight, &each).iter().try_for_each(|order| write_setting(&directory, order))
 }
 
-/// A file may be there and refuse the disk, which is driven by what another is for: one that takes the value is enough.
+/// Writes a setting to each of its files that exists. One successful write is enough, because a file rejects a disk that uses
+/// another I/O scheduler.
 fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
     let mut outcome = Err(Error::text(format!("this server's kernel gives nobody {}: leave it out", setting.description)));
     for (file, value) in setting.files.iter().filter(|(file, _)| directory.join(file).exists()) {
@@ -43,7 +45,7 @@ fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
     outcome
 }
 
-/// What is to be written, with disks by their numbers.
+/// Returns the settings to write. `each` identifies the disks as `major:minor`.
 fn settings(layout: &CgroupLayout, weight: Option<u16>, each: &[(String, &DeviceIoLimits)]) -> Vec<IoSetting> {
     const WEIGHT: &str = "a weight on its disks";
     let v1 = matches!(layout, CgroupLayout::V1 { .. });
@@ -65,7 +67,7 @@ fn settings(layout: &CgroupLayout, weight: Option<u16>, each: &[(String, &Device
     all
 }
 
-/// Said when files of limits are not there.
+/// The name of a throttling setting in error messages.
 const LIMIT: &str = "a limit of its disks";
 
 fn v1_limits(disk: &str, share: &DeviceIoLimits) -> Vec<IoSetting> {
@@ -81,26 +83,27 @@ fn v1_limits(disk: &str, share: &DeviceIoLimits) -> Vec<IoSetting> {
     all.into_iter().filter_map(order).collect()
 }
 
-/// All limits of a disk are one line on v2.
+/// Returns the `io.max` setting for a disk. On v2 all limits of a disk are on one line.
 fn v2_limits(disk: &str, share: &DeviceIoLimits) -> Option<IoSetting> {
     let all = [("rbps", share.read_bytes), ("wbps", share.write_bytes), ("riops", share.reads), ("wiops", share.writes)];
     let line: String = all.iter().filter_map(|(key, rate)| Some(format!(" {key}={}", (*rate)?))).collect();
     (!line.is_empty()).then(|| IoSetting { description: LIMIT, files: vec![("io.max", format!("{disk}{line}"))] })
 }
 
-/// Weights of 10 to 1000 as v2 has them, 1 to 10000: the same line as other runtimes draw (runc, `ConvertBlkIOToIOWeightValue`).
+/// Converts a v1 weight (10 to 1000) to a v2 weight (1 to 10000), with the same linear formula as runc's
+/// `ConvertBlkIOToIOWeightValue`.
 fn v2_weight(weight: u16) -> u32 {
     1 + u32::from(weight).saturating_sub(10) * 9999 / 990
 }
 
-/// A disk's major and minor number.
+/// Returns the `major:minor` number of a disk.
 fn device_number(path: &str) -> Result<String> {
     let found = fs::metadata(path).map_err(|_| Error::text(format!("there is no disk {path} on this server")))?;
     if !found.file_type().is_block_device() {
         return Err(Error::text(format!("{path} is not a disk: name one as in /dev/sda")));
     }
     let number = format!("{}:{}", libc::major(found.rdev()), libc::minor(found.rdev()));
-    // The kernel would only say that there is no such device.
+    // For a partition the kernel would only report "no such device".
     if Path::new("/sys/dev/block").join(&number).join("partition").exists() {
         return Err(Error::text(format!("{path} is a part of a disk, and only whole disks can be limited: name the disk")));
     }

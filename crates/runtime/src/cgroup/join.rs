@@ -1,12 +1,12 @@
-//! Entering cgroups without waiting for the kernel.
+//! Joins v1 cgroups without waiting for an RCU grace period.
 //!
-//! Who writes a process's number into `cgroup.procs` takes a lock over all processes of the machine, and the first to do so in a while
-//! waits for an RCU grace period before: 7 to 30 ms on an idle machine, as long as everything else of a container's start. A process of
-//! one thread that writes 0 into `tasks`, and so moves itself, takes no such lock (kernel/cgroup/cgroup.c, `cgroup_procs_write_start`;
-//! Linux 5.5 and newer, and right before). Only v1 has `tasks` for processes: on v2 the library does as it always does.
+//! Writing a pid to `cgroup.procs` takes a system-wide lock, and the first writer after a pause waits for an RCU grace period.
+//! That takes 7 to 30 ms on an idle machine, as long as all the rest of a container's start. A single-threaded process that moves
+//! itself by writing 0 to `tasks` does not take this lock (kernel/cgroup/cgroup.c, `cgroup_procs_write_start`). This is fast from
+//! Linux 5.5, and still correct on older kernels. Only v1 has `tasks`, so on v2 libcontainer joins the cgroup in its usual way.
 //!
-//! The library would do the same once more, after it has looked up each hierarchy, which takes a sixth of a start. So in our mount
-//! namespace it finds an empty v2 hierarchy where those of v1 are, and there a plain file for `cgroup.procs`.
+//! libcontainer would look up each hierarchy and join the cgroups again, which takes a sixth of the start time. To prevent that,
+//! the v1 hierarchies are replaced in our mount namespace by an empty v2 hierarchy, in which `cgroup.procs` is a regular file.
 
 use crate::{Error, Result, cgroup::CgroupLayout, paths::create_private_dir, record::write_file};
 use nix::mount::{MsFlags, mount};
@@ -15,17 +15,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Controllers the library knows of (OCI runtime specification, "Control groups").
+/// The controllers that libcontainer supports (OCI runtime specification, "Control groups").
 const CONTROLLERS: [&str; 12] =
     ["blkio", "cpu", "cpuacct", "cpuset", "devices", "freezer", "hugetlb", "memory", "net_cls", "net_prio", "perf_event", "pids"];
-/// Files of a cpuset that must say something before a process can enter (cgroup-v1/cpusets.rst).
+/// The cpuset files that must be non-empty before a process can join the cgroup (cgroup-v1/cpusets.rst).
 const CPUSET: [&str; 2] = ["cpuset.cpus", "cpuset.mems"];
 
-/// Where the library looks for cgroups.
+/// The path at which libcontainer expects the cgroup mounts.
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Moves the hierarchies of v1 from where the library looks for them to `place`, and leaves an empty one of v2 there. Says where they are
-/// now. Our mount namespace must be private.
+/// Moves the v1 hierarchies from `/sys/fs/cgroup` to `place`, and mounts an empty v2 hierarchy there instead. Returns the new
+/// layout. The caller's mount namespace must be private.
 pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLayout> {
     if matches!(layout, CgroupLayout::V2 { .. }) {
         return Ok(layout);
@@ -34,7 +34,7 @@ pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLa
     mount(Some(ROOT), place, None::<&str>, MsFlags::MS_MOVE, None::<&str>).map_err(|e| Error::io("move cgroups to", place, e))?;
     let layout = layout.rebase(Path::new(ROOT), place);
     let shown = match &layout {
-        // To mount the hierarchy anew takes the same lock, and as long, as moving a process.
+        // Bind the existing mount: mounting cgroup2 again takes the same slow lock as moving a process.
         CgroupLayout::V1 { unified: Some(mounted), .. } => {
             mount(Some(mounted), ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         }
@@ -47,18 +47,18 @@ pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLa
     Ok(layout)
 }
 
-/// The calling process in the cgroups of a container.
+/// The calling process's temporary membership of a container's cgroups.
 #[derive(Default)]
 pub struct Membership {
-    /// Where to go when it leaves.
+    /// The parent cgroups, to which the process moves when it leaves.
     parents: Vec<PathBuf>,
-    /// What the library was shown instead.
+    /// The dummy v2 cgroup that libcontainer sees instead of the real ones.
     decoy: Option<PathBuf>,
 }
 
 impl Membership {
-    /// Makes the cgroup at `path` in each hierarchy that was set aside, and enters it; what the calling process starts from now on is born
-    /// there. The library writes to the file `stand_in`, and to no purpose.
+    /// Creates the cgroup `path` in each relocated v1 hierarchy and joins it, so that child processes start there. `stand_in` is
+    /// mounted over `cgroup.procs`, so that libcontainer's write has no effect.
     pub fn enter(layout: &CgroupLayout, path: &str, stand_in: &Path) -> Result<Self> {
         let mut entered = Self::default();
         let CgroupLayout::V1 { mounts, .. } = layout else { return Ok(entered) };
@@ -84,9 +84,10 @@ impl Membership {
         Ok(entered)
     }
 
-    /// Leaves them, so that the calling process counts against no limit of the container.
+    /// Leaves the container's cgroups, so that the calling process does not count against its limits.
     pub fn leave(self) -> Result<()> {
-        // The pod's is in use as long as another container of it is being made. What is left is removed with the pod's other cgroups.
+        // The pod's cgroup is busy while another of its containers is being created. Any leftovers are removed with the pod's
+        // other cgroups.
         for directory in self.decoy.iter().flat_map(|decoy| decoy.ancestors().take(2)) {
             let _ = fs::remove_dir(directory);
         }
@@ -99,7 +100,7 @@ fn move_to(directory: &Path) -> Result<()> {
     fs::write(&tasks, "0").map_err(|e| Error::io("enter", &tasks, e))
 }
 
-/// Fills the file in every cgroup from the hierarchy's root down to `path`, where it is empty, with what is above.
+/// Walks from the hierarchy's root down to `path`, and copies the parent's value into `file` wherever it is empty.
 fn inherit(hierarchy: &Path, path: &str, file: &str) -> Result<()> {
     let read = |path: &Path| fs::read_to_string(path).map_err(|e| Error::io("read", path, e));
     let mut directory = hierarchy.to_owned();

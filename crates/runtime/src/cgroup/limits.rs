@@ -1,25 +1,26 @@
-//! Limits as the kernel wants them written, for both kinds of cgroups: in what files, in what order. Pure, but for [`begin`] and [`apply`].
+//! Translates resource limits into the files of cgroups v1 and v2, and writes them. Only [`apply_initial`] and [`apply`] do I/O.
 
 use crate::{Error, Result, cgroup::CgroupLayout};
 use api::spec::{DEFAULT_PIDS, Limits, Swap};
 
-/// Length of a period of the processor quota, in microseconds: what the kernel begins with.
+/// The CPU quota period in microseconds. This is the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
-/// Smallest quota the kernel takes, in microseconds.
+/// The smallest CPU quota that the kernel accepts, in microseconds.
 const CPU_QUOTA_MIN: u64 = 1_000;
-/// Weight of who says nothing (v1).
+/// The default value of `cpu.shares` (v1).
 const CPU_SHARES: u32 = 1024;
-/// The file of cores, on both kinds.
+/// The file of allowed CPU cores, on v1 and v2.
 const CPUS_FILE: &str = "cpuset.cpus";
-/// The same of memory nodes.
+/// The file of allowed NUMA memory nodes, on v1 and v2.
 const MEMS_FILE: &str = "cpuset.mems";
-/// The file of swap space, which v2 has only where the server can swap.
+/// The v2 swap limit file, which exists only if the server supports swap.
 const SWAP_FILE: &str = "memory.swap.max";
 
-/// One file of a cgroup: its controller, its name, what to write.
+/// A cgroup setting: controller, file name and value.
 pub type Setting = (&'static str, &'static str, String);
 
-/// Every limit as files, those that are absent as no limit; but for cores, which only the cgroup above knows all of.
+/// Returns the settings for all limits. An absent limit is written as unlimited. The exception is the cpuset, whose full range
+/// must be read from the parent cgroup.
 pub fn settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
     let quota = limits.cpu.map(|cpu| (u64::from(cpu.0) * CPU_PERIOD / 1000).max(CPU_QUOTA_MIN));
     let mut all = vec![("pids", "pids.max", limits.pids.unwrap_or(DEFAULT_PIDS).to_string())];
@@ -54,7 +55,7 @@ pub fn settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
     all
 }
 
-/// Refuses what cgroups of this kind do not know. Of v2, that a container never swaps is all that can be said of how readily it does.
+/// Rejects limits that this cgroup version does not support. On v2 the only possible swappiness is 0, which disables swap.
 pub fn check(layout: &CgroupLayout, limits: &Limits) -> Result<()> {
     let v2 = matches!(layout, CgroupLayout::V2 { .. });
     if v2 && limits.waits_for_memory {
@@ -70,7 +71,7 @@ pub fn check(layout: &CgroupLayout, limits: &Limits) -> Result<()> {
     }
 }
 
-/// Most memory and swap space together. Who has a memory limit does not swap unless that is asked for.
+/// Returns the limit on memory plus swap. By default a container with a memory limit gets no swap.
 fn memory_plus_swap(limits: &Limits) -> Option<u64> {
     match limits.swap {
         Some(Swap::Total(total)) => Some(total.0),
@@ -79,22 +80,22 @@ fn memory_plus_swap(limits: &Limits) -> Option<u64> {
     }
 }
 
-/// Shares of v1 (2 to 262144, 1024 by default) as a weight of v2 (1 to 10000, 100 by default). The curve through these three points is the
-/// one that other runtimes use (runc 1.3.2 and newer), so that what was measured there holds here.
+/// Converts v1 CPU shares (2 to 262144, default 1024) to a v2 weight (1 to 10000, default 100). It uses the same curve through
+/// these three points as runc 1.3.2 and newer, so that values tuned for other runtimes behave the same.
 fn weight(shares: u32) -> u32 {
     let log = f64::from(shares.clamp(2, 262_144)).log2();
     let exponent = (log * log + 125.0 * log) / 612.0 - 7.0 / 34.0;
-    // What is above a whole number by less than a millionth is that number, and the rest is what calculating costs.
+    // Subtract a millionth so that a floating-point error does not round a whole number up.
     (10_f64.powf(exponent) - 1e-6).ceil() as u32
 }
 
-/// What has to be written for a new cgroup, which has no limits yet.
+/// Returns the settings for a new cgroup: `pids.max` and those that differ from the defaults.
 pub fn initial_settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
     let none = settings(layout, &Limits::default());
     settings(layout, limits).into_iter().filter(|setting| setting.0 == "pids" || !none.contains(setting)).collect()
 }
 
-/// Holds a new cgroup to its limits. A controller that is not there cannot.
+/// Applies the limits to a new cgroup. Fails if a required controller is missing.
 pub fn apply_initial(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
     check(layout, limits)?;
     for setting in initial_settings(layout, limits) {
@@ -119,8 +120,8 @@ fn missing_cores_message(cores: &str, cause: &std::io::Error) -> String {
     format!("this server does not have the cores {cores}, or not for containers: {cause}")
 }
 
-/// Writes them to a cgroup that is there. On v1 memory may not exceed memory and swap together even for a moment: what is
-/// refused in one order is taken in the other.
+/// Updates the limits of an existing cgroup. On v1 the memory limit must never exceed the memory-plus-swap limit, so rejected
+/// writes are retried in reverse order.
 pub fn apply(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
     let mut all = settings(layout, limits);
     if limits.cpuset.is_none() {
@@ -150,7 +151,7 @@ pub fn apply(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
     }
 }
 
-/// The cores that the cgroup above has. On v2 nothing written means the same.
+/// Returns the `cpuset.cpus` value that allows all cores of the parent cgroup. On v2 that is an empty value.
 fn parent_cores(layout: &CgroupLayout, path: &str) -> Option<String> {
     let own = layout.hierarchy("cpuset")?.join(path);
     match layout {
@@ -162,11 +163,12 @@ fn parent_cores(layout: &CgroupLayout, path: &str) -> Option<String> {
 }
 
 fn write(layout: &CgroupLayout, path: &str, (controller, file, value): &Setting) -> Result<(), (&'static str, std::io::Error)> {
-    // A controller that is not there limits nothing, and was said to be missing when the container was made.
+    // Skip a missing controller. If it was needed, creating the container has already failed.
     let Some(root) = layout.hierarchy(controller) else { return Ok(()) };
     let own = root.join(path).join(file);
     if matches!(*file, CPUS_FILE | MEMS_FILE) && matches!(layout, CgroupLayout::V1 { .. }) {
-        // What a whole system sees as its own is below. On v1 it has the cores and nodes it was made with, and none that are not above.
+        // A system container runs in the `inner` cgroup. On v1 that keeps the cores and nodes that it was created with, and they
+        // must be a subset of its parent's.
         let inner = root.join(path).join("inner").join(file);
         if inner.exists() {
             let _ = std::fs::write(&own, value);

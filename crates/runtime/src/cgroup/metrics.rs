@@ -1,4 +1,4 @@
-//! The figures of a cgroup for metrics, as the kernel's documentation of cgroups v1 and v2 describes its files.
+//! Reads a cgroup's metrics from the files that the kernel documents for cgroups v1 and v2.
 
 use super::{CgroupLayout, parse_key};
 use driver::counters::Reading;
@@ -8,14 +8,14 @@ use std::{fs, time::Duration};
 const TICK_MILLIS: u64 = 10;
 
 impl CgroupLayout {
-    /// None: nothing runs in it.
+    /// Reads the metrics of the cgroup. Returns `None` if it has no processes.
     pub fn metrics(&self, path: &str) -> Option<Reading> {
         let reading = match self {
             Self::V1 { .. } => self.metrics_v1(path),
             Self::V2 { .. } => self.metrics_v2(path),
         };
         let oom_kills = self.oom_kills(path);
-        // Read last: a cgroup that went away meanwhile gave zeros, which would look like a reset of its counters.
+        // Read this last. A cgroup that was removed meanwhile returned zeros, which would look like a counter reset.
         let threads = self.read_number("pids", path, "pids.current");
         (threads > 0).then_some(Reading { oom_kills, threads, ..reading })
     }
@@ -67,7 +67,7 @@ impl CgroupLayout {
     }
 }
 
-/// The sum of the numbers that follow a mark.
+/// Sums the numbers that follow each occurrence of `mark`. The kernel lists one per disk.
 fn sum_over_disks(text: &str, mark: &str) -> u64 {
     text.split(mark).skip(1).filter_map(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).sum()
 }

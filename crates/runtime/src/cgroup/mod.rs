@@ -1,4 +1,4 @@
-//! Control groups, v1 (also hybrid) and v2: where a pod's are, what they say, and how they end.
+//! Control groups v1, hybrid and v2: locates a pod's cgroups, reads their counters, and freezes, kills and removes them.
 
 pub mod block_io;
 pub mod join;
@@ -14,38 +14,38 @@ use std::{
     time::Duration,
 };
 
-/// Tries to remove a cgroup: the kernel lets go of it a moment after its last process.
+/// Maximum attempts to remove a cgroup. The kernel releases a cgroup shortly after its last process exits.
 const MAX_REMOVE_ATTEMPTS: u32 = 2_000;
-/// Pause between tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
-/// Rounds of killing until nothing is left.
+/// Maximum attempts when waiting for a cgroup to become empty or frozen.
 const MAX_KILL_ROUNDS: u32 = 10_000;
-/// Depth of cgroups below ours that are followed: a system container makes its own.
+/// Maximum depth to which nested cgroups are traversed. A system container creates cgroups of its own.
 const DEPTH_MAX: u32 = 16;
-/// Hierarchies that a container sees of itself on v1, read-only: what language runtimes look at to size themselves.
+/// The v1 controllers that are mounted read-only in a container. Language runtimes read them to size their heaps and thread
+/// pools.
 const VISIBLE_V1: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
-/// Cgroups of this server.
+/// The cgroup version and mount points of this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CgroupLayout {
-    /// Every controller in a hierarchy of its own, or several together; perhaps a v2 hierarchy beside them.
+    /// Cgroups v1: each hierarchy has one or more controllers. In hybrid mode a v2 hierarchy is mounted too.
     V1 {
-        /// Mounted hierarchies: mount point and its controllers.
+        /// The mount point and controllers of each hierarchy.
         mounts: Vec<(PathBuf, Vec<String>)>,
-        /// A v2 hierarchy that is mounted as well.
+        /// The mount point of the v2 hierarchy in hybrid mode.
         unified: Option<PathBuf>,
-        /// Swap can be limited.
+        /// Whether the kernel supports swap limits.
         swap: bool,
     },
-    /// One hierarchy.
+    /// Cgroups v2: a single unified hierarchy.
     V2 {
-        /// Where.
+        /// The mount point of the hierarchy.
         mount: PathBuf,
     },
 }
 
 impl CgroupLayout {
-    /// As mounted now in our mount namespace.
+    /// Detects the layout from the mounts in the caller's mount namespace.
     pub fn detect() -> Result<Self> {
         let path = Path::new("/proc/self/mountinfo");
         let text = fs::read_to_string(path).map_err(|e| Error::io("read", path, e))?;
@@ -57,7 +57,7 @@ impl CgroupLayout {
         Ok(layout)
     }
 
-    /// From the text of `/proc/self/mountinfo` (proc_pid_mountinfo(5)).
+    /// Parses the layout from the contents of `/proc/self/mountinfo` (proc_pid_mountinfo(5)).
     pub fn parse(mountinfo: &str) -> Result<Self> {
         let (mut mounts, mut unified) = (Vec::new(), None);
         for line in mountinfo.lines() {
@@ -70,7 +70,7 @@ impl CgroupLayout {
                 _ => {}
             }
         }
-        // A hierarchy mounted in two places counts once, at the first.
+        // If a hierarchy is mounted in several places, only the first mount is used.
         let mut seen = Vec::new();
         mounts.retain(|(_, controllers)| {
             !controllers.is_empty() && !seen.contains(controllers) && {
@@ -85,7 +85,7 @@ impl CgroupLayout {
         }
     }
 
-    /// The same, with what was mounted below one directory below another.
+    /// Returns the layout with the mount points below `from` moved below `to`.
     pub fn rebase(self, from: &Path, to: &Path) -> Self {
         let moved = |path: PathBuf| path.strip_prefix(from).map_or_else(|_| path.clone(), |rest| to.join(rest));
         match self {
@@ -97,7 +97,7 @@ impl CgroupLayout {
         }
     }
 
-    /// `v1`, `v2` or `hybrid`.
+    /// Returns the name of the layout: `v1`, `v2` or `hybrid`.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::V1 { unified: None, .. } => "v1",
@@ -125,20 +125,20 @@ impl CgroupLayout {
         }
     }
 
-    /// A cgroup in every hierarchy, whether it exists or not.
+    /// Returns the directory of the cgroup `path` in every hierarchy, whether it exists or not.
     pub fn directories(&self, path: &str) -> Vec<PathBuf> {
         self.roots().into_iter().map(|root| root.join(path)).collect()
     }
 
-    /// Makes the cgroup that pods have in common, where it is missing. The library makes it as well, but refuses when another pod that
-    /// begins at the same time makes it first (v2).
+    /// Creates the parent cgroup of all pods if it is missing (v2 only). libcontainer would create it too, but fails if a pod
+    /// that starts at the same time creates it first.
     pub fn create_parent(&self, path: &str) -> Result<()> {
         let Self::V2 { mount } = self else { return Ok(()) };
         let shared = mount.join(path);
         fs::create_dir_all(&shared).map_err(|e| Error::io("create", &shared, e))
     }
 
-    /// What of its cgroup a container sees: directory here and mount point inside.
+    /// Returns the cgroup directories to mount in a container, as pairs of host path and container path.
     pub fn container_mounts(&self, path: &str) -> Vec<(PathBuf, String)> {
         match self {
             Self::V1 { .. } => {
@@ -157,13 +157,13 @@ impl CgroupLayout {
         text.and_then(|t| t.trim().parse().ok()).unwrap_or(0)
     }
 
-    /// A value out of a file of `key value` lines.
+    /// Reads one value from a file of `key value` lines. Returns 0 if the file or key is missing.
     fn read_key(&self, controller: &str, path: &str, file: &str, key: &str) -> u64 {
         let text = self.file(controller, path, file).and_then(|f| fs::read_to_string(f).ok()).unwrap_or_default();
         parse_key(&text, key)
     }
 
-    /// Processes of this cgroup and those below that were killed because memory ran out.
+    /// Returns the number of processes in this cgroup and its descendants that the OOM killer has killed.
     pub fn oom_kills(&self, path: &str) -> u64 {
         match self {
             Self::V1 { .. } => self.read_key("memory", path, "memory.oom_control", "oom_kill"),
@@ -171,7 +171,7 @@ impl CgroupLayout {
         }
     }
 
-    /// The same of all containers of a pod: on v1 each cgroup counts for itself.
+    /// Returns the number of OOM kills in all containers of a pod. On v1 each cgroup has its own counter, so they are summed.
     pub fn pod_oom_kills(&self, pod: &str) -> u64 {
         match self {
             Self::V1 { .. } => {
@@ -183,7 +183,7 @@ impl CgroupLayout {
         }
     }
 
-    /// Memory and processor time.
+    /// Returns the cgroup's memory usage, without inactive file cache, and its CPU time.
     pub fn usage(&self, path: &str) -> PodUsage {
         let (used, reclaimable, cpu_micros) = match self {
             Self::V1 { .. } => (
@@ -200,14 +200,14 @@ impl CgroupLayout {
         PodUsage { memory: Bytes(used.saturating_sub(reclaimable)), cpu_micros }
     }
 
-    /// Use of resources, network aside.
+    /// Returns the cgroup's resource usage. The network counters are left at zero.
     pub fn stats(&self, path: &str) -> InstanceStats {
         let PodUsage { memory, cpu_micros } = self.usage(path);
         let pids = u32::try_from(self.read_number("pids", path, "pids.current")).unwrap_or(u32::MAX);
         InstanceStats { memory, cpu_micros, pids, starved: self.pod_oom_kills(path), ..InstanceStats::default() }
     }
 
-    /// Whether the cgroup is held still.
+    /// Whether the cgroup is frozen or is being frozen.
     pub fn is_frozen(&self, path: &str) -> bool {
         match self {
             Self::V1 { .. } => {
@@ -218,7 +218,7 @@ impl CgroupLayout {
         }
     }
 
-    /// Holds all processes below still, or lets them go on.
+    /// Freezes or thaws all processes in the cgroup, and waits until the kernel has finished.
     pub fn freeze(&self, path: &str, frozen: bool) -> Result<()> {
         let (file, value) = match self {
             Self::V1 { .. } => ("freezer.state", if frozen { "FROZEN" } else { "THAWED" }),
@@ -235,7 +235,7 @@ impl CgroupLayout {
         Err(Error::text("not all processes stood still in time; some wait for a disk that does not answer"))
     }
 
-    /// Has the kernel done what was asked of the freezer?
+    /// Whether the freezer has reached the requested state.
     fn has_freezer_state(&self, path: &str, frozen: bool) -> bool {
         match self {
             Self::V1 { .. } => {
@@ -246,7 +246,7 @@ impl CgroupLayout {
         }
     }
 
-    /// Processes in the cgroup and below, in our numbering.
+    /// Returns the pids in the cgroup and its descendants, as seen from the caller's PID namespace.
     pub fn processes(&self, path: &str) -> Vec<i32> {
         let mut all = Vec::new();
         for directory in self.directories(path) {
@@ -257,7 +257,8 @@ impl CgroupLayout {
         all
     }
 
-    /// Kills every process in the cgroup and below, also those they start meanwhile, and waits until none is left.
+    /// Kills every process in the cgroup and its descendants, including any that are forked meanwhile, and waits until none is
+    /// left.
     pub fn kill(&self, path: &str) -> Result<()> {
         for _ in 0..MAX_KILL_ROUNDS {
             let all = self.processes(path);
@@ -278,19 +279,21 @@ impl CgroupLayout {
         Err(Error::text(format!("processes in cgroup {path} survived being killed")))
     }
 
-    /// Removes the cgroup and those below in every hierarchy. Nothing there is fine.
+    /// Removes the cgroup and its descendants from every hierarchy. A missing cgroup is not an error.
     pub fn remove(&self, path: &str) -> Result<()> {
         self.directories(path).iter().try_for_each(|directory| remove_tree(directory, DEPTH_MAX))
     }
 
-    /// Where a cgroup lies that only keeps processes together: in the hierarchy that is the least looked at.
+    /// Returns the directory for a cgroup that only tracks processes and sets no limits. On v1 it is in the freezer hierarchy (or
+    /// else pids), which other software reads least.
     pub fn tracking_dir(&self, path: &str) -> PathBuf {
         let root = self.hierarchy("freezer").or_else(|| self.hierarchy("pids")).unwrap_or_default();
         root.join(path)
     }
 
-    /// Puts the calling process, of one thread, into the cgroup, and into `own` below it where only processes are kept together
-    /// ([`Shape::follower`]), through files opened beforehand. Why not `cgroup.procs` where that can be avoided, see [`crate::enter`].
+    /// Opens the files to which a single-threaded process writes `0` to join the cgroup `path`. In the tracking hierarchy
+    /// ([`CgroupLayout::tracking_dir`]) it joins the child cgroup `own` instead. [`crate::enter`] explains why `cgroup.procs` is
+    /// avoided where possible.
     pub fn open_join_files(&self, path: &str, own: &str) -> Result<Vec<fs::File>> {
         let kept = self.tracking_dir(own);
         let place = |root: &PathBuf| if kept.starts_with(root) { kept.clone() } else { root.join(path) };
@@ -305,7 +308,7 @@ impl CgroupLayout {
         for file in files {
             match fs::OpenOptions::new().write(true).open(&file) {
                 Ok(open) => all.push(open),
-                // Not every hierarchy need have it: LXC and the library use those with controllers.
+                // The cgroup may be missing from some hierarchies: LXC and libcontainer use only those with controllers.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => return Err(Error::io("open", &file, error)),
             }
@@ -314,7 +317,7 @@ impl CgroupLayout {
     }
 }
 
-/// Controllers among the mount options of a v1 hierarchy.
+/// Extracts the controller names from the mount options of a v1 hierarchy.
 fn controllers(options: &str) -> Vec<String> {
     const OTHER_OPTIONS: [&str; 7] = ["rw", "ro", "none", "xattr", "clone_children", "noprefix", "release_agent"];
     options.split(',').filter(|o| !OTHER_OPTIONS.contains(o) && !o.starts_with("release_agent=")).map(str::to_owned).collect()
@@ -329,7 +332,7 @@ fn children(directory: &Path) -> Vec<PathBuf> {
     entries.filter(|e| e.file_type().is_ok_and(|t| t.is_dir())).map(|e| e.path()).collect()
 }
 
-/// Processes in one cgroup and below, in our numbering.
+/// Returns the pids in one cgroup directory and its descendants, as seen from the caller's PID namespace.
 pub fn processes_in(directory: &Path) -> Vec<i32> {
     let mut all = Vec::new();
     collect(directory, DEPTH_MAX, &mut all);
@@ -338,7 +341,7 @@ pub fn processes_in(directory: &Path) -> Vec<i32> {
 
 fn collect(directory: &Path, depth: u32, all: &mut Vec<i32>) {
     let text = fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
-    // 0 is a process outside our numbering, which cannot be one of ours.
+    // Pid 0 stands for a process outside our PID namespace, which cannot belong to a pod.
     all.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()).filter(|pid| *pid > 0));
     if depth > 0 {
         children(directory).iter().for_each(|child| collect(child, depth - 1, all));

@@ -1,5 +1,5 @@
-//! Devices that their makers describe in files on the server, as NVIDIA's and AMD's tools write them: nodes, libraries, variables and hooks that
-//! belong together (Container Device Interface, <https://github.com/cncf-tags/container-device-interface>, `SPEC.md`).
+//! The Container Device Interface (CDI): vendor tools such as NVIDIA's and AMD's write spec files that list the device nodes,
+//! libraries, environment variables and hooks of a device (<https://github.com/cncf-tags/container-device-interface>, `SPEC.md`).
 
 use crate::{Error, Result, container::oci_spec};
 use api::spec::Device;
@@ -8,23 +8,23 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::{borrow::Cow, fs, io::Read as _, path::Path};
 
-/// Where they are, the first that counts first.
+/// The directories of CDI spec files, in order of precedence.
 const DIRECTORIES: [&str; 2] = ["/var/run/cdi", "/etc/cdi"];
-/// Largest file that is read.
+/// Maximum number of bytes read from a spec file.
 const FILE_MAX: u64 = 4 << 20;
-/// What every kind of graphics card ends in: `nvidia.com/gpu`, `amd.com/gpu`.
+/// The device class that ends the CDI kind of every GPU, as in `nvidia.com/gpu` and `amd.com/gpu`.
 const GPU_CLASS: &str = "gpu";
-/// The name of all devices of a kind.
+/// The device name that selects all devices of a kind.
 const ALL: &str = "all";
 
-/// One file.
+/// A CDI spec file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CdiSpec {
     kind: String,
     #[serde(default)]
     devices: Vec<CdiDevice>,
-    /// What comes with each of its devices.
+    /// The edits that apply to every device of this spec.
     #[serde(default)]
     container_edits: Edits,
 }
@@ -37,7 +37,7 @@ struct CdiDevice {
     container_edits: Edits,
 }
 
-/// What a container gets.
+/// The changes that a CDI device makes to a container.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Edits {
@@ -65,7 +65,7 @@ struct Mount {
     options: Vec<String>,
 }
 
-/// A program of the server's that the runtime starts on the way: named, and otherwise written, as in a runtime's configuration.
+/// An OCI hook: a host program that the runtime runs while it creates the container. `hook_name` selects the stage.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Hook {
@@ -78,7 +78,7 @@ struct Hook {
     timeout: Option<i64>,
 }
 
-/// The pod with all that belongs to the devices it names, hooks excepted.
+/// Returns the pod with the edits of its CDI devices applied. Hooks are handled separately by [`hooks`].
 pub fn with_devices(pod: &PodRun) -> Result<Cow<'_, PodRun>> {
     if pod.containers.iter().all(|container| container.rights.described.is_empty()) {
         return Ok(Cow::Borrowed(pod));
@@ -92,7 +92,7 @@ pub fn with_devices(pod: &PodRun) -> Result<Cow<'_, PodRun>> {
     Ok(Cow::Owned(pod))
 }
 
-/// The hooks of the devices that a container names, as its configuration has them; none for most.
+/// Returns the OCI `hooks` object for these CDI devices, or `None` if there are no devices.
 pub fn hooks(names: &[String]) -> Result<Option<Value>> {
     if names.is_empty() {
         return Ok(None);
@@ -110,7 +110,7 @@ pub fn hooks(names: &[String]) -> Result<Option<Value>> {
     Ok(Some(Value::Object(all)))
 }
 
-/// What can be read of all files. One that cannot be describes nothing, which is said where it is missed.
+/// Loads all readable spec files. An unreadable file is skipped, which causes an error only if one of its devices is requested.
 fn load_specs() -> Vec<CdiSpec> {
     let files = DIRECTORIES.iter().flat_map(|directory| {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -125,13 +125,13 @@ fn load_specs() -> Vec<CdiSpec> {
 fn read(path: &Path) -> Option<CdiSpec> {
     let mut text = String::new();
     let read = fs::File::open(path).and_then(|file| file.take(FILE_MAX).read_to_string(&mut text));
-    // What is JSON is YAML as well.
+    // The YAML parser also accepts JSON.
     let described =
         read.map_err(|error| error.to_string()).and_then(|_| serde_saphyr::from_str(&text).map_err(|e| e.to_string()));
     described.inspect_err(|error| tracing::warn!(path = %path.display(), error, "a description of devices is passed over")).ok()
 }
 
-/// What these names mean: `nvidia.com/gpu=0`, `nvidia.com/gpu=all`, or of any maker, `gpu=0`.
+/// Returns the edits for device names such as `nvidia.com/gpu=0`, `nvidia.com/gpu=all` or `gpu=0` (any vendor).
 fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
     let mut all = Vec::new();
     for name in names {
@@ -148,7 +148,7 @@ fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
             .find_map(|description| Some((*description, description.devices.iter().find(|own| own.name == device)?)));
         match named {
             Some((description, own)) => all.extend([description.container_edits.clone(), own.container_edits.clone()]),
-            // Not every maker has a name for all of them.
+            // Not every vendor defines a device named `all`.
             None if device == ALL => all.extend(of_kind.iter().flat_map(|description| {
                 let own = description.devices.iter().map(|own| own.container_edits.clone());
                 std::iter::once(description.container_edits.clone()).chain(own)
@@ -162,7 +162,8 @@ fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
     Ok(all)
 }
 
-/// Several devices may bring the same files.
+/// Applies edits to a container. Device nodes and mounts that it already has are skipped, because several devices may need the
+/// same ones.
 fn apply_edits(container: &mut ContainerRun, edits: Edits) {
     container.env = oci_spec::merge_env(&container.env, &edits.env);
     for node in edits.device_nodes {

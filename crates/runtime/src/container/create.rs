@@ -1,7 +1,7 @@
-//! Makes one container of a pod, in a process that ends when it is made: mount namespace, root, configuration, program.
+//! Creates one container of a pod: its mount namespace, root file system, OCI configuration and first process.
 //!
-//! A process of its own, so that mounts stay private, the shim stays small, and what the library does to its caller
-//! (not dumpable, other limits) is not done to the shim.
+//! This runs in a short-lived child of the shim. That keeps the mounts private and the shim small. It also protects the shim from
+//! libcontainer's side effects on its caller (clearing the dumpable flag, changing resource limits).
 
 use crate::{
     Error, Result,
@@ -44,60 +44,57 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Longest reason that is read back from a program that could not be started.
+/// Maximum size of the failure message from a program that could not be started.
 const MAX_FAILURE_BYTES: usize = 4096;
 
 /// Standard streams of a new container.
 pub struct Streams {
-    /// Standard input.
     pub input: OwnedFd,
-    /// Standard output.
     pub output: OwnedFd,
-    /// Standard error.
     pub error: OwnedFd,
-    /// Where the controlling end of its terminal is sent, if it has one.
+    /// The socket over which the pty master is sent, if the container has a terminal.
     pub terminal: Option<OwnedFd>,
 }
 
-/// Which container is made.
+/// The parameters for creating one container of a pod.
 pub struct ContainerSetup<'a> {
-    /// Its pod.
+    /// The pod and its paths.
     pub task: &'a ShimTask,
-    /// Which of the pod's.
+    /// The index of the container in the pod.
     pub index: usize,
-    /// First container's main process, if this is not the first.
+    /// The pid of a running container of the pod, whose namespaces this one joins. `None` for the first container.
     pub leader: Option<i32>,
 }
 
 impl ContainerSetup<'_> {
-    /// The container's part of the order.
     pub fn container(&self) -> &ContainerRun {
         &self.task.pod.containers[self.index]
     }
 
-    /// Its directories.
     pub fn paths(&self) -> ContainerPaths {
         self.task.paths.container(&self.container().name)
     }
 
-    /// Path of its cgroup below the root of each hierarchy.
+    /// Returns the container's cgroup path, relative to the root of each hierarchy.
     pub fn cgroup(&self) -> String {
         format!("{}/{}/{}", self.task.cgroup_parent, self.task.pod.id, self.container().name)
     }
 
-    /// Namespace that shifts owners: the first container's, or one made for the purpose with the same map.
+    /// Creates a temporary user namespace with the container's id mapping, for ID-mapped mounts. Returns `None` if the container
+    /// has no user namespace.
     fn idmap_namespace(&self) -> Result<Option<OwnedFd>> {
         self.container().user_namespace.then(idmap::create_namespace).transpose()
     }
 
-    /// Makes the container and starts its program, which becomes a child of the caller's parent. Gives its process id.
+    /// Creates an application container and starts its program, which becomes a child of the shim (the caller's parent). Returns
+    /// its pid.
     pub fn create_app(&self, streams: Streams) -> Result<i32, StartFailure> {
         sys::join_network(&self.task.pod.netns)?;
         rootfs::unshare_mounts()?;
         rootfs::unmount_netns_dir(&self.task.pod.netns);
         let layout = CgroupLayout::detect()?;
-        // In a user namespace the kernel refuses to show a directory without what is mounted below it (mount_namespaces(7)), and
-        // directories of root cannot be entered.
+        // The cgroup mounts cannot be moved for a container with a user namespace. There the kernel refuses to bind a directory
+        // without its submounts (mount_namespaces(7)), and directories of the host's root cannot be entered.
         let apart = !self.container().user_namespace;
         let layout = if apart { join::relocate_v1_mounts(layout, &self.paths().hierarchies())? } else { layout };
         let (config, program, devices) = self.prepare(&layout)?;
@@ -124,7 +121,7 @@ impl ContainerSetup<'_> {
         wait_for_exec(&failure_reader, pid)
     }
 
-    /// Mounts the root, makes in it what has to be there, and finds out who its program runs as.
+    /// Mounts the root file system, creates the required directories and files, and resolves the program's user.
     fn mount(&self) -> Result<(MountSources, User)> {
         let (container, paths) = (self.container(), self.paths());
         let space = self.idmap_namespace()?;
@@ -149,7 +146,7 @@ impl ContainerSetup<'_> {
         Ok((places, user))
     }
 
-    /// Mounts the root and renders the configuration.
+    /// Mounts the root file system and renders the OCI configuration.
     fn prepare(&self, layout: &CgroupLayout) -> Result<(serde_json::Value, Program, Vec<DeviceRule>)> {
         let container = self.container();
         let (places, user) = self.mount()?;
@@ -201,7 +198,7 @@ impl ContainerSetup<'_> {
         }
     }
 
-    /// All but its program, which waits to be started.
+    /// Creates the container with libcontainer. Its first process waits until `start` is called.
     fn build(&self, bundle: &Path, streams: Streams, first: FirstProgram) -> Result<Container> {
         let library = self.paths().libcontainer_state();
         let container = ContainerBuilder::new(self.container().name.to_string(), SyscallType::default())
@@ -222,16 +219,16 @@ impl ContainerSetup<'_> {
     }
 }
 
-/// What the configuration refers to, where the container finds it.
+/// The host paths that the OCI configuration refers to.
 struct MountSources {
     root: PathBuf,
-    /// The pod's files, and where they belong inside.
+    /// The generated `/etc` files, as pairs of host path and container path.
     etc: Vec<(PathBuf, &'static str)>,
     mounts: Vec<MountRun>,
 }
 
 impl MountSources {
-    /// Puts everything where root inside may reach it, with its owners shifted.
+    /// Moves all sources to a staging area that root in the user namespace can access. Volumes are ID-mapped.
     fn stage(&mut self, space: BorrowedFd<'_>, run: &Path) -> Result<()> {
         let mut stage = rootfs::StagingArea::new();
         stage.copy(&self.root)?;
@@ -246,7 +243,7 @@ impl MountSources {
     }
 }
 
-/// Waits until the program runs (the kernel closes the pipe) or says why it cannot.
+/// Waits until `execve` succeeds, which closes the pipe, or until the process reports why it failed.
 fn wait_for_exec(failure_pipe: &OwnedFd, pid: i32) -> Result<i32, StartFailure> {
     let mut text = vec![0; MAX_FAILURE_BYTES];
     match sys::read_some(failure_pipe, &mut text) {
@@ -257,7 +254,7 @@ fn wait_for_exec(failure_pipe: &OwnedFd, pid: i32) -> Result<i32, StartFailure> 
     }
 }
 
-/// An error and its causes as one sentence, each said once.
+/// Joins an error and its causes into one message, omitting repeated text.
 fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -271,7 +268,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Writes the pod's files for `/etc`.
+/// Writes the pod's `hosts`, `hostname` and `resolv.conf`. Returns pairs of host path and container path.
 pub fn write_etc(paths: &ContainerPaths, pod: &driver::runtime::PodRun, owner: u32) -> Result<Vec<(PathBuf, &'static str)>> {
     const TARGETS: [(&str, &str); 3] =
         [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
@@ -280,7 +277,7 @@ pub fn write_etc(paths: &ContainerPaths, pod: &driver::runtime::PodRun, owner: u
     let mut all = Vec::new();
     for ((name, text), (_, target)) in oci_spec::etc_files(pod).into_iter().zip(TARGETS) {
         let path = paths.etc(name);
-        // In place, since a running neighbour may have it mounted.
+        // Write in place, because a running container of the pod may have the file bind-mounted.
         fs::write(&path, text).map_err(|e| Error::io("write", &path, e))?;
         chown(&path, Some(owner), Some(owner)).map_err(|e| Error::io("change the owner of", &path, e))?;
         all.push((path, target));
@@ -288,7 +285,7 @@ pub fn write_etc(paths: &ContainerPaths, pod: &driver::runtime::PodRun, owner: u
     Ok(all)
 }
 
-/// Host directories to be mounted. What is missing on the host is said before anything is made.
+/// Returns the container's bind mounts in mount order. Fails early if a source is missing on the host.
 pub fn bind_mounts(container: &ContainerRun) -> Result<Vec<MountRun>> {
     let missing = container.mounts.iter().find(|mount| !mount.source.exists());
     match missing {
@@ -300,13 +297,13 @@ pub fn bind_mounts(container: &ContainerRun) -> Result<Vec<MountRun>> {
     }
 }
 
-/// What is mounted below another mount would be hidden by it if it came first, in whatever order they were asked for.
+/// Sorts mounts by the depth of their target, so that a parent mount does not hide a nested one.
 fn sort_by_depth(mut mounts: Vec<MountRun>) -> Vec<MountRun> {
     mounts.sort_by_key(|mount| base::rooted_dir::relative(&mount.target).components().count());
     mounts
 }
 
-/// Refuses a score below our own where the kernel would.
+/// Rejects an `oom_score_adj` below the runtime's own if the kernel would not allow it.
 fn check_oom_score(score: Option<i16>, own: u64) -> Result<()> {
     let least = own_oom_score();
     match score.filter(|score| i32::from(*score) < least && !capabilities::can_lower_oom_score(own)) {
@@ -321,7 +318,7 @@ fn own_oom_score() -> i32 {
     fs::read_to_string("/proc/self/oom_score_adj").ok().and_then(|t| t.trim().parse().ok()).unwrap_or(0)
 }
 
-/// Opens the null device once for every stream that leads nowhere.
+/// Opens `/dev/null` for a standard stream that is not connected.
 pub fn open_null() -> Result<OwnedFd> {
     let path = Path::new("/dev/null");
     let file = fs::OpenOptions::new().read(true).write(true).open(path).map_err(|e| Error::io("open", path, e))?;

@@ -1,4 +1,4 @@
-//! Devices of the server that a container asks for: found here, made inside, and let through by its cgroup.
+//! Host devices for containers: finds the requested device nodes and builds the device cgroup rules that allow them.
 
 use crate::{Error, Result, cgroup::CgroupLayout};
 use api::spec::{DeviceRule, Privileges};
@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Every container has its own of these below `/dev`, or none.
+/// The entries of `/dev` that are never taken from the host. A container has its own, or none.
 const PER_CONTAINER: [&str; 15] = [
     "console",
     "fd",
@@ -26,40 +26,41 @@ const PER_CONTAINER: [&str; 15] = [
     "tty",
     "urandom",
 ];
-/// Character devices that every container may use, as in docker (moby, `oci/defaults.go`): null, zero, full, random, urandom, tty, console,
-/// ptmx, and its own terminals.
+/// The major and minor numbers of the character devices that every container may use, as in Docker (moby, `oci/defaults.go`):
+/// null, zero, full, random, urandom, tty, console, ptmx and the container's own ptys.
 const DEFAULT_DEVICES: [(u32, Option<u32>); 9] =
     [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(1)), (5, Some(2)), (136, None)];
-/// Directories below directories that are followed.
+/// Maximum directory depth that is searched for device nodes.
 const DEPTH_MAX: u32 = 8;
 
-/// One device.
+/// A host device node to expose in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// On the server.
+    /// The path on the host.
     pub source: PathBuf,
-    /// Inside.
+    /// The path in the container.
     pub target: String,
-    /// `c` or `b`.
+    /// The device type: `c` (character) or `b` (block).
     pub kind: &'static str,
-    /// Its numbers.
+    /// The major and minor number.
     pub numbers: (u32, u32),
-    /// Permissions of its file.
+    /// The permission bits of the node.
     pub mode: u32,
-    /// User and group of its file.
+    /// The uid and gid of the node.
     pub owner: (u32, u32),
-    /// Any of `r`, `w` and `m`.
+    /// The device cgroup permissions: any of `r` (read), `w` (write) and `m` (mknod).
     pub access: String,
 }
 
 impl Node {
-    /// Its file can be made anew inside, which leaves the server's alone: in the container's own `/dev`.
+    /// Whether the target is in the container's own `/dev`. There the node can be created with `mknod`, which leaves the host's
+    /// node untouched.
     pub fn is_in_dev(&self) -> bool {
         self.target.starts_with("/dev/")
     }
 }
 
-/// All that these rights name, or of whom is privileged, all there are.
+/// Returns the device nodes that `rights` requests. A privileged container gets all of the host's devices.
 pub fn find(rights: &Privileges) -> Result<Vec<Node>> {
     let mut all = Vec::new();
     for device in &rights.devices {
@@ -78,7 +79,7 @@ pub fn find(rights: &Privileges) -> Result<Vec<Node>> {
     Ok(all)
 }
 
-/// The device at `source`, or those in and below that directory, so many levels deep.
+/// Returns the device at `source`, or the devices in that directory down to `depth` levels.
 fn find_nodes(source: &Path, target: &str, access: &str, depth: u32) -> Vec<Node> {
     let Ok(about) = fs::symlink_metadata(source) else { return Vec::new() };
     if about.is_dir() && depth > 0 {
@@ -106,8 +107,8 @@ fn find_nodes(source: &Path, target: &str, access: &str, depth: u32) -> Vec<Node
     }]
 }
 
-/// What a container's cgroup lets through, and nothing else. A file may be made of every device, if the container may make such files: it
-/// cannot be opened for that.
+/// Returns the allow list for a container's device cgroup. `mknod` is allowed for every device, because creating a node does not
+/// permit opening it.
 pub fn cgroup_rules(rights: &Privileges, nodes: &[Node]) -> Vec<DeviceRule> {
     let rule = |kind, major, minor, access: &str| DeviceRule { kind, major, minor, access: access.to_owned() };
     if rights.privileged {
@@ -122,7 +123,7 @@ pub fn cgroup_rules(rights: &Privileges, nodes: &[Node]) -> Vec<DeviceRule> {
     made.into_iter().chain(usable).chain(asked).chain(rights.device_rules.iter().cloned()).collect()
 }
 
-/// Holds a new cgroup to these rules (v1). On v2 a program in the kernel does this, which the library writes.
+/// Applies the allow list to a new v1 cgroup. On v2 libcontainer enforces the list with an eBPF program.
 pub fn apply_rules(layout: &CgroupLayout, path: &str, allowed: &[DeviceRule]) -> Result<()> {
     if matches!(layout, CgroupLayout::V2 { .. }) || allowed.iter().any(|rule| rule.kind == 'a' && rule.major.is_none()) {
         return Ok(());

@@ -1,36 +1,40 @@
-//! A small init, for containers that ask for one: their first process stays ours, and the program is its child. It passes signals on, clears
-//! up after children that nobody waits for, and ends with the program and its exit code.
+//! A minimal init process for containers that request one. It runs as the container's first process, with the program as its
+//! child. It forwards signals, reaps orphans and exits with the program's exit code.
 //!
-//! It runs nothing and opens nothing. What it was before, a shim, is neither shown nor to be looked into.
+//! It is a fork of the shim and executes no binary of its own. It hides the shim's arguments and environment, and cannot be
+//! traced.
 
 use crate::{Error, Result, sys};
 
-/// What it is called inside.
+/// The process name that is shown in the container.
 const NAME: &std::ffi::CStr = c"init";
-/// Bytes of the kernel's masks of signals, which have all 64.
+/// The size of the kernel's signal mask, which covers 64 signals.
 const MASK_BYTES: usize = 8;
-/// Fields of `/proc/self/stat` (proc_pid_stat(5)) behind the name of the program: where arguments and environment lie.
+/// The index of `arg_start` among the fields of `/proc/self/stat` that follow the program name (proc_pid_stat(5)). `arg_end`,
+/// `env_start` and `env_end` come next.
 const ARG_START_FIELD: usize = 45;
 
-/// Returns in a new child, which is to become the program. The caller stays behind as its init.
+/// Forks, and returns in the child, which then executes the program. The parent becomes the init process and never returns.
 pub fn fork_init() -> Result<()> {
     let (none, all) = (0_u64, !0_u64);
     set_signal_mask(&all);
-    // Before the program is there, which could look at once. It gets its own name, and memory that can be looked into, when it begins.
-    // SAFETY: plain numbers, and a constant.
+    // Do this before the fork, because the program could inspect its parent at once. `execve` resets the child's name and
+    // dumpable flag.
+    // SAFETY: the calls take only integers and a constant string.
     unsafe {
         libc::prctl(libc::PR_SET_DUMPABLE, 0);
         libc::prctl(libc::PR_SET_NAME, NAME.as_ptr());
     }
-    // SAFETY: there is one thread.
+    // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => {
             set_signal_mask(&none);
             Err(Error::errno("start the program below its init"))
         }
         0 => {
-            // A group of its own, the terminal's if there is one: what is typed there is for the program only.
-            // SAFETY: plain numbers. The signal that a terminal answers with is held back.
+            // Give the program its own process group, in the terminal's foreground if there is one, so that input reaches only
+            // the program.
+            // SAFETY: the pointer lives through the call. SIGTTOU, which the terminal would send, is blocked.
             unsafe {
                 libc::setpgid(0, 0);
                 let group = libc::getpid();
@@ -41,14 +45,15 @@ pub fn fork_init() -> Result<()> {
         }
         program => {
             scrub_process();
-            // SAFETY: ends without running anything of the shim's.
+            // SAFETY: `_exit` runs none of the shim's destructors.
             unsafe { libc::_exit(supervise(program)) }
         }
     }
 }
 
 fn set_signal_mask(signals: &u64) {
-    // SAFETY: the mask lives through the call. By a raw call, since the C library hides two signals of its own.
+    // SAFETY: the mask lives through the call. A raw system call is used because the C library hides two signals that it
+    // reserves.
     unsafe {
         libc::syscall(
             libc::SYS_rt_sigprocmask,
@@ -60,11 +65,11 @@ fn set_signal_mask(signals: &u64) {
     };
 }
 
-/// Until the program has ended: its exit code.
+/// Forwards signals to the program and reaps children until the program exits. Returns its exit code.
 fn supervise(program: i32) -> i32 {
     loop {
         let all = !0_u64;
-        // SAFETY: the mask lives through the call, and nothing else is asked for.
+        // SAFETY: the mask lives through the call, and the other pointers may be null.
         let signal = unsafe {
             libc::syscall(
                 libc::SYS_rt_sigtimedwait,
@@ -80,14 +85,14 @@ fn supervise(program: i32) -> i32 {
                     return code;
                 }
             }
-            // SAFETY: plain numbers; the program has not been waited for, so the number is still its own.
+            // SAFETY: the call takes only integers. The program has not been reaped, so its pid cannot have been reused.
             Ok(signal @ 1..) => drop(unsafe { libc::kill(program, signal) }),
             _ => {}
         }
     }
 }
 
-/// Clears up after all that have ended: the program's exit code, if it is among them.
+/// Reaps all exited children. Returns the program's exit code if it is among them.
 fn reap(program: i32) -> Option<i32> {
     loop {
         let mut status = 0;
@@ -100,9 +105,10 @@ fn reap(program: i32) -> Option<i32> {
     }
 }
 
-/// Lets go of every file but the three streams, and of what it was called.
+/// Closes all descriptors except the standard streams, and erases the shim's arguments and environment.
 fn scrub_process() {
-    // SAFETY: plain numbers. Where processes are the server's, orphans come here only when that is asked for.
+    // SAFETY: the calls take only integers. In the host's PID namespace, orphans are reparented here only if this process is a
+    // subreaper.
     unsafe {
         libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0);
         libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1);
@@ -115,7 +121,7 @@ fn scrub_process() {
         && arguments + NAME.count_bytes() < arguments_end
         && environment <= environment_end
     {
-        // SAFETY: the kernel's own word on where they lie in our memory, which is ours to write; nobody reads them here any more.
+        // SAFETY: the kernel reported these address ranges, they are writable, and this process no longer reads them.
         unsafe {
             std::ptr::write_bytes(arguments as *mut u8, 0, arguments_end - arguments);
             std::ptr::write_bytes(environment as *mut u8, 0, environment_end - environment);

@@ -1,6 +1,6 @@
-//! The last step before a container's program: signals, terminal, system call filter, `execve`.
+//! The last steps before a container's program runs: signal reset, terminal, seccomp filter and `execve`.
 //!
-//! Runs inside the container, with its user and capabilities, for the first program and for every `exec`.
+//! This code runs inside the container, with its user and capabilities, for the first process and for every `exec`.
 
 use crate::{
     Error, Result,
@@ -19,39 +19,39 @@ use std::{
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd},
 };
 
-/// A program to become.
+/// A program to execute in a container.
 #[derive(Clone, Debug)]
 pub struct Program {
     /// Program and arguments; never empty.
     pub argv: Vec<String>,
-    /// Whole environment.
+    /// The complete environment, as `KEY=value` entries.
     pub env: Vec<String>,
-    /// Send the controlling end of a new terminal through this socket, and use the other end.
+    /// If set, a new pty is opened for the program and its master is sent over this socket.
     pub terminal: Option<RawFd>,
     /// Columns and rows of the terminal.
     pub size: (u16, u16),
-    /// What it is held to.
+    /// The security restrictions to apply.
     pub confinement: Confinement,
-    /// Whom it runs as, if the caller is still root.
+    /// The user to switch to, if the caller is still root.
     pub user: Option<User>,
-    /// The caller stays behind as its init.
+    /// Whether the calling process becomes an init process, with the program as its child.
     pub init: bool,
-    /// It runs under a lease, which is known to last until then.
+    /// The expiry of the pod's volume leases, if it has any, in milliseconds on the boot clock.
     pub deadline: Option<u64>,
 }
 
-/// Size of a terminal until somebody says another.
+/// The default columns and rows of a terminal.
 pub const TERMINAL_SIZE: (u16, u16) = (80, 24);
 
 impl Program {
-    /// Becomes the program. Returns only if that failed.
+    /// Executes the program. Returns only on failure.
     pub fn launch(&self) -> StartFailure {
         self.prepare().map_or_else(Into::into, |()| self.execute())
     }
 
     fn prepare(&self) -> Result<()> {
         sys::reset_signals();
-        // SAFETY: plain number.
+        // SAFETY: the call takes only an integer.
         unsafe { libc::umask(0o022) };
         let first = self.user.is_some() && self.confinement.needs_early_filter();
         if first {
@@ -71,7 +71,7 @@ impl Program {
         if self.init { init::fork_init() } else { Ok(()) }
     }
 
-    /// Tries the program itself, or each directory of the container's `PATH` in turn, as a shell would.
+    /// Calls `execve`. A name without a slash is tried in each directory of the container's `PATH`, as in a shell.
     fn execute(&self) -> StartFailure {
         let Some(name) = self.argv.first().filter(|n| !n.is_empty()) else {
             return StartFailure::permanent(127, "there is no program to run: the image names none and none was given");
@@ -112,7 +112,8 @@ fn c_strings(all: &[String]) -> Result<Vec<CString>, std::ffi::NulError> {
     all.iter().map(|s| CString::new(s.as_str())).collect()
 }
 
-/// Makes a terminal of the container's own, takes one end as ours and sends the other away.
+/// Opens a pty in the container, makes its slave the controlling terminal and standard streams, and sends the master over
+/// `socket`.
 fn open_terminal(socket: RawFd, columns: u16, rows: u16) -> Result<()> {
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
     // SAFETY: the path is a constant.
@@ -120,10 +121,10 @@ fn open_terminal(socket: RawFd, columns: u16, rows: u16) -> Result<()> {
     if master < 0 {
         return Err(Error::errno("open the container's /dev/ptmx"));
     }
-    // SAFETY: the kernel has just made this descriptor for us.
+    // SAFETY: the kernel has just created this descriptor, so nothing else owns it.
     let master = unsafe { OwnedFd::from_raw_fd(master) };
     let unlock: libc::c_int = 0;
-    // SAFETY: both requests take what they are given here (ioctl_tty(2)).
+    // SAFETY: both arguments have the types that the requests expect (ioctl_tty(2)).
     let slave = unsafe {
         libc::ioctl(master.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlock);
         libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, libc::O_RDWR | libc::O_NOCTTY)
@@ -132,7 +133,7 @@ fn open_terminal(socket: RawFd, columns: u16, rows: u16) -> Result<()> {
         return Err(Error::errno("open the terminal"));
     }
     resize(master.as_raw_fd(), columns, rows)?;
-    // SAFETY: descriptors are ours; we lead a session without a terminal.
+    // SAFETY: we own the descriptors, and this process leads a session that has no controlling terminal.
     let taken = unsafe {
         let taken = libc::ioctl(slave, libc::TIOCSCTTY, 0) == 0 && (0..3).all(|n| libc::dup2(slave, n) == n);
         if slave > 2 {
@@ -149,7 +150,7 @@ fn open_terminal(socket: RawFd, columns: u16, rows: u16) -> Result<()> {
         .map_err(|e| Error::call("hand over the terminal", e))
 }
 
-/// Tells a terminal its size.
+/// Sets the window size of a terminal.
 pub fn resize(master: RawFd, columns: u16, rows: u16) -> Result<()> {
     let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
     // SAFETY: the structure lives through the call.
@@ -159,12 +160,12 @@ pub fn resize(master: RawFd, columns: u16, rows: u16) -> Result<()> {
     Ok(())
 }
 
-/// Hook of the library that makes containers: called in the finished container instead of its own last step.
+/// The libcontainer executor for a container's first process. libcontainer calls it in the finished container instead of its own
+/// `execve` step.
 #[derive(Clone)]
 pub struct FirstProgram {
-    /// What to become.
     pub program: Program,
-    /// Closed by the kernel when that works, else told why it does not.
+    /// A pipe that a successful `execve` closes. On failure, the reason is written to it.
     pub failure_pipe: RawFd,
 }
 

@@ -1,21 +1,21 @@
-//! Starts that failed because something was short. They may work another time, and the library that makes containers does not say so:
-//! it tells what it was doing, and often not what the kernel answered.
+//! Recognises start failures that are caused by a lack of resources and may succeed on a retry. libcontainer does not classify
+//! its errors: it reports what it was doing, and often omits the errno.
 
 use nix::errno::Errno;
 use std::path::Path;
 
-/// What the kernel answers when there is not enough of something now.
+/// The errnos for a temporary lack of resources.
 const RESOURCE_ERRNOS: [Errno; 6] = [Errno::ENOSPC, Errno::EDQUOT, Errno::ENOMEM, Errno::EAGAIN, Errno::EMFILE, Errno::ENFILE];
-/// What it answers who speaks with a process that was killed: the library tells the new container's first one to go on.
+/// The errnos from writing to a killed process, as when libcontainer signals a new container's first process to continue.
 const PEER_GONE_ERRNOS: [Errno; 3] = [Errno::ECONNREFUSED, Errno::ECONNRESET, Errno::EPIPE];
-/// A disk with less than this part of it free is as good as full: somebody may just have made a little room.
+/// A disk with less than 1/50 free counts as full, because a little space may have been freed since the failure.
 const MIN_FREE_DIVISOR: u64 = 50;
 
-/// What the library says when a process that was to become the container was killed, by the kernel for want of memory, or by somebody:
-/// while it was made, and when it was made and waited to begin.
+/// libcontainer's messages when the container's process was killed, by the OOM killer or otherwise. The first appears during
+/// creation, and the second between creation and start.
 const KILLED_MESSAGES: [&str; 2] = ["BrokenChannel", "incompatible container status: `Stopped`"];
 
-/// Whether a start that failed with this sentence may work later; `disk` is where its files are.
+/// Whether a start that failed with this message may succeed later. `disk` is a path on the file system of the container's files.
 pub fn is_transient(message: &str, disk: &Path) -> bool {
     let mut passing = RESOURCE_ERRNOS.iter().chain(&PEER_GONE_ERRNOS);
     KILLED_MESSAGES.iter().any(|words| message.contains(words))
@@ -23,7 +23,7 @@ pub fn is_transient(message: &str, disk: &Path) -> bool {
         || is_full(disk)
 }
 
-/// Errors of the kernel are printed in two ways, by the standard library and by `nix`.
+/// Whether the message contains the errno, in the format of either the standard library or `nix`.
 fn mentions_errno(message: &str, errno: Errno) -> bool {
     message.contains(&format!("(os error {})", errno as i32)) || message.contains(&format!("{errno:?}"))
 }

@@ -1,14 +1,14 @@
-//! Limits of each process, and kernel parameters of a container's own namespaces: set from outside, on a program that waits to be started,
-//! since inside nobody may raise the one or see the other.
+//! A container's rlimits and namespaced sysctls. They are set from outside before the program starts, because a process in the
+//! container can neither raise rlimits nor access the sysctls.
 
 use crate::{Error, Result, sys};
 use api::spec::{Tuning, Ulimit};
 use std::os::fd::AsFd as _;
 
-/// Most open files that the kernel gives anybody.
+/// The file with the kernel's upper bound for `RLIMIT_NOFILE`.
 const NR_OPEN_FILE: &str = "/proc/sys/fs/nr_open";
 
-/// Limits by their names ([`api::spec::ULIMITS`]).
+/// The rlimit resource for each name in [`api::spec::ULIMITS`].
 const RESOURCES: [(&str, libc::__rlimit_resource_t); 15] = [
     ("core", libc::RLIMIT_CORE),
     ("cpu", libc::RLIMIT_CPU),
@@ -27,7 +27,8 @@ const RESOURCES: [(&str, libc::__rlimit_resource_t); 15] = [
     ("stack", libc::RLIMIT_STACK),
 ];
 
-/// Sets what was asked for on the process, and in its namespaces. Leaves the caller in the process's namespace of queues and shared memory.
+/// Applies the requested rlimits to the process, and the sysctls in its namespaces. If there are sysctls, the caller is left in
+/// the process's IPC namespace.
 pub fn apply(pid: i32, tuning: &Tuning) -> Result<()> {
     for (name, limit) in &tuning.ulimits {
         set_rlimit(pid, name, limit)
@@ -50,7 +51,8 @@ fn set_rlimit(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
     // SAFETY: both structures live through the calls.
     let done = unsafe {
         libc::prlimit(pid, *resource, &raw const wanted, std::ptr::null_mut()) == 0 || {
-            // On a server that is a container itself nobody may raise a limit (prlimit(2), EPERM): the container gets all there is.
+            // A server that is itself a container cannot raise hard limits (prlimit(2), EPERM). Use the highest available value
+            // instead.
             libc::prlimit(pid, *resource, std::ptr::null(), &raw mut own) == 0 && {
                 let most = clamp_rlimit(wanted, own);
                 tracing::warn!(limit = name, most = most.rlim_max, "a container asks for more than this server may give");
@@ -61,7 +63,7 @@ fn set_rlimit(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
     if done { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
-/// What was asked for, as far as `own` goes.
+/// Clamps the requested limit to the hard limit in `own`.
 fn clamp_rlimit(wanted: libc::rlimit, own: libc::rlimit) -> libc::rlimit {
     let hard = wanted.rlim_max.min(own.rlim_max);
     libc::rlimit { rlim_cur: wanted.rlim_cur.min(hard), rlim_max: hard }
@@ -71,7 +73,7 @@ fn files_max() -> u64 {
     std::fs::read_to_string(NR_OPEN_FILE).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(1 << 20)
 }
 
-/// Where the kernel has a parameter: dots part directories, and a slash stands for a dot in one of their names (sysctl(8)).
+/// Returns the `/proc/sys` path of a sysctl. Dots separate directories, and a slash stands for a dot in a name (sysctl(8)).
 fn sysctl_path(key: &str) -> String {
     let path: String = key
         .chars()
@@ -88,11 +90,11 @@ fn sysctl_path(key: &str) -> String {
     format!("/proc/sys/{path}")
 }
 
-/// The limits of a container's first program, which a command beside it gets too.
+/// The rlimits of a container's first process, which exec commands inherit.
 pub struct Rlimits(Vec<(libc::__rlimit_resource_t, libc::rlimit)>);
 
 impl Rlimits {
-    /// Those that are not everybody's.
+    /// Reads the rlimits that Roost set on the process: `nofile` and those in `tuning`.
     pub fn from_process(pid: i32, tuning: &Tuning) -> Self {
         let asked = |name: &str| name == "nofile" || tuning.ulimits.contains_key(name);
         let own = RESOURCES.iter().filter(|(name, _)| asked(name)).filter_map(|(_, resource)| {
@@ -104,7 +106,7 @@ impl Rlimits {
         Self(own.collect())
     }
 
-    /// Holds the calling process to them.
+    /// Applies the rlimits to the calling process.
     pub fn apply(&self) {
         for (resource, limit) in &self.0 {
             // SAFETY: the structure lives through the call.

@@ -1,4 +1,4 @@
-//! One thread that hears of the end of every pod: it polls the hang-ups of all shims' sockets.
+//! A thread that detects pod exits by polling the connections to all shims for a hang-up.
 
 use crate::{Error, Result, sys};
 use api::InstanceId;
@@ -13,10 +13,10 @@ use std::{
 /// Called on the watcher's thread with the pod whose shim is gone.
 pub type OnEnd = Box<dyn Fn(InstanceId) + Send>;
 
-/// Connections by pod. Shared, so that a poll that is going on keeps those it polls.
+/// The connection to each pod's shim. The `Arc` keeps a descriptor open while a poll is using it.
 type Watched = HashMap<InstanceId, Arc<OwnedFd>>;
 
-/// Watches connections to shims. Dropping it ends its thread.
+/// Watches connections to shims. Dropping it stops its thread.
 pub struct Watcher {
     watched: Arc<Mutex<Watched>>,
     wake: OwnedFd,
@@ -35,7 +35,7 @@ impl Watcher {
         Ok(Self { watched, wake })
     }
 
-    /// Watches a connection to the pod's shim, instead of one to its former shim.
+    /// Watches a connection to the pod's shim, replacing any earlier connection for that pod.
     pub fn add(&self, id: InstanceId, connection: OwnedFd) {
         let mut watched = self.watched.lock().ignore_poison();
         watched.insert(id, Arc::new(connection));
@@ -43,13 +43,13 @@ impl Watcher {
         let _ = nix::unistd::write(&self.wake, b"w");
     }
 
-    /// Is the pod watched?
+    /// Whether the pod is being watched.
     pub fn has(&self, id: InstanceId) -> bool {
         self.watched.lock().ignore_poison().contains_key(&id)
     }
 }
 
-/// Polls until the watcher is dropped. Connections are shared out for the duration of a poll, so that nobody waits for it.
+/// Polls until the watcher is dropped. The connections are cloned for each poll, so that the lock is not held while it blocks.
 fn watch(woken: &OwnedFd, watched: &Mutex<Watched>, on_end: &OnEnd) {
     loop {
         let polled: Vec<(InstanceId, Arc<OwnedFd>)> = {
@@ -73,7 +73,7 @@ fn watch(woken: &OwnedFd, watched: &Mutex<Watched>, on_end: &OnEnd) {
         drop(all);
         for ((id, connection), _) in polled.into_iter().zip(ended).filter(|(_, ended)| *ended) {
             let mut now = watched.lock().ignore_poison();
-            // Meanwhile the pod may have a new shim, of which this connection says nothing.
+            // The pod may have got a new shim meanwhile. A hang-up of the old connection must then be ignored.
             let same = now.get(&id).is_some_and(|current| Arc::ptr_eq(current, &connection));
             if same {
                 now.remove(&id);

@@ -1,4 +1,4 @@
-//! Looking at a pod without changing it: use of resources, logs, files, consoles.
+//! Read-only access to a pod: resource usage, logs, files and consoles.
 
 use crate::{
     Error, Options, Result,
@@ -21,14 +21,14 @@ use std::{
     path::PathBuf,
 };
 
-/// [`Inspect`] for pods of both kinds.
+/// Implements [`Inspect`] for pods of application and system containers.
 pub struct Inspector {
     options: Options,
     layout: CgroupLayout,
 }
 
 impl Inspector {
-    /// Looks where these options say.
+    /// Creates an inspector for the pods in the directories of `options`.
     pub fn new(options: Options) -> Result<Self> {
         Ok(Self { options, layout: CgroupLayout::detect()? })
     }
@@ -40,7 +40,8 @@ impl Inspector {
         pod.containers.into_iter().find(wanted).ok_or_else(|| Error::text(format!("instance {id} has no container of that name")))
     }
 
-    /// A pod that was never started has no record of what was asked for.
+    /// Returns the container's writable layer, or `None` if it has none yet. A pod that was never started has no saved
+    /// configuration.
     fn upper(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>> {
         let paths = PodPaths::new(&self.options, id);
         if !paths.pod_file().exists() {
@@ -86,7 +87,8 @@ fn not_running(id: InstanceId) -> driver::DriverError {
     driver::DriverError::retryable(format!("instance {id} does not run on this server"))
 }
 
-/// Mounts a stopped container's root, on a thread of its own because that takes a working directory of its own.
+/// Mounts the root file system of a stopped container. This uses a separate thread, because mounting changes the working
+/// directory.
 fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
     std::thread::scope(|scope| {
         let mounted = scope.spawn(|| {
@@ -118,7 +120,7 @@ impl Inspect for Inspector {
 
     fn usage(&self, id: InstanceId) -> driver::Result<PodUsage> {
         let used = self.layout.usage(&format!("{}/{id}", self.options.cgroup_parent));
-        // Of a cgroup that is gone all figures are 0, and of one with a program none is.
+        // All counters of a removed cgroup read as 0, which never happens while it has a process.
         if used == PodUsage::default() { Err(not_running(id)) } else { Ok(used) }
     }
 

@@ -1,4 +1,5 @@
-//! The agent's side of a pod's life, the same for both kinds: find the shim, start one, ask it, clean up behind it.
+//! The agent's side of the pod life cycle, shared by the OCI and LXC runtimes: finds and starts shims, sends them requests and
+//! cleans up after them.
 
 pub mod exit_watcher;
 pub mod inspect;
@@ -40,32 +41,32 @@ use std::{
     time::Duration,
 };
 
-/// How long after the grace a pod may take to be gone, before we kill what is left ourselves.
+/// Extra time after the grace period before the agent kills the remains of a pod itself.
 const KILL_SLACK: Duration = Duration::from_secs(10);
-/// A shim whose pod has ended leaves within so many milliseconds.
+/// The time in which a shim exits after its pod has stopped, in milliseconds.
 const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
-/// What is said of a pod whose shim is there and silent.
+/// The status message for a pod whose shim is running but does not respond.
 const SHIM_UNRESPONSIVE: &str = "the process that looks after the pod does not answer";
 
-/// Pods of one kind on this server.
+/// Manages this server's pods of one container kind.
 pub struct Engine {
     inner: Arc<EngineState>,
     changed: Arc<PodChanged>,
     watcher: Watcher,
 }
 
-/// What the watching thread needs as well.
+/// The part of the engine that is shared with the watcher thread.
 struct EngineState {
     options: Options,
     kind: ContainerKind,
     layout: CgroupLayout,
     program: ShimProgram,
-    /// One change of a pod at a time.
+    /// One lock per pod, which serialises changes to it.
     locks: Mutex<HashMap<InstanceId, Arc<Mutex<()>>>>,
 }
 
 impl Engine {
-    /// Makes directories, finds pods that run, and watches them.
+    /// Creates the directories, then finds the running pods and watches them.
     pub fn new(options: Options, kind: ContainerKind, changed: PodChanged) -> Result<Self> {
         for directory in [&options.run_dir, &options.state_dir, &options.log_dir] {
             paths::create_private_dir(directory)?;
@@ -85,22 +86,20 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Where and how.
     pub fn options(&self) -> &Options {
         &self.inner.options
     }
 
-    /// What shims are started with.
+    /// Returns the executable that shims are started from.
     pub fn shim(&self) -> &ShimProgram {
         &self.inner.program
     }
 
-    /// Cgroups of this server.
     pub fn shape(&self) -> &CgroupLayout {
         &self.inner.layout
     }
 
-    /// Every pod of this kind, from what is on disk and who answers. Watches those that run.
+    /// Returns the status of every pod of this kind that has state on disk, and watches those that are running.
     pub fn observe(&self) -> Result<Vec<PodStatus>> {
         let directory = &self.inner.options.state_dir;
         let ids = paths::ids_in(directory).map_err(|e| Error::io("list", directory, e))?;
@@ -109,14 +108,14 @@ impl Engine {
             match read_json::<PodRun>(&self.inner.paths(id).pod_file()) {
                 Ok(Some(pod)) if kind_of(&pod) == self.inner.kind => all.push(self.status(id)),
                 Ok(_) => {}
-                // Its files are there but not what it was: the agent removes it or starts it anew.
+                // The pod's record is unreadable. Report it as stopped, so that the agent removes or restarts it.
                 Err(error) => all.push(stopped(id, Some(error.to_string()))),
             }
         }
         Ok(all)
     }
 
-    /// One pod, by asking its shim or reading its exit record.
+    /// Returns a pod's status from its shim, or from its exit record if there is no shim.
     pub fn status(&self, id: InstanceId) -> PodStatus {
         match self.inner.request(id, &Request::Status) {
             Ok((connection, Response::Running(running))) => {
@@ -125,7 +124,7 @@ impl Engine {
                 }
                 self.inner.status_of(id, &running)
             }
-            // A shim that waits for a disk is slow to answer; its pod runs all the same.
+            // A shim that is blocked on disk I/O responds slowly, but its pod is still running.
             _ if self.inner.connect(id).is_ok() => {
                 let message = Some(SHIM_UNRESPONSIVE.to_owned());
                 PodStatus { state: PodState::Running, ..stopped(id, message) }
@@ -134,7 +133,7 @@ impl Engine {
         }
     }
 
-    /// Makes the pod run.
+    /// Starts the pod unless it is already running.
     pub fn ensure(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
         let _held = lock.lock().ignore_poison();
@@ -154,9 +153,9 @@ impl Engine {
         let task = ShimTask { pod: pod.clone(), paths: paths.clone(), cgroup_parent: self.inner.options.cgroup_parent.clone() };
         write_json(&paths.task_file(), &task)?;
         let running = self.inner.start_shim(&paths.run)?;
-        // A pod that has ended already is reported from its record.
+        // A pod that has already exited is reported from its exit record.
         match self.inner.connect(pod.id) {
-            // Only who has asked hears that others have begun.
+            // The shim signals that more containers have started only to clients that have requested the status.
             Ok(_) if running.is_waiting() => Ok(self.status(pod.id)),
             Ok(connection) => {
                 self.watcher.add(pod.id, connection.into());
@@ -169,7 +168,8 @@ impl Engine {
         }
     }
 
-    /// Gives a pod that never ran its directories and its record; whoever looks at its files mounts them.
+    /// Creates the directories and record of a pod that has never run. Its root file system is mounted on demand when its files
+    /// are accessed.
     pub fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
         let held = lock.lock().ignore_poison();
@@ -180,12 +180,12 @@ impl Engine {
         Ok(self.status(pod.id))
     }
 
-    /// The pod as it was last started or prepared.
+    /// Returns the pod's configuration from when it was last started or prepared.
     pub fn last_run(&self, id: InstanceId) -> Option<PodRun> {
         read_json(&self.inner.paths(id).pod_file()).ok().flatten()
     }
 
-    /// What a container keeps between runs. Everything else is made at each start.
+    /// Returns the paths that a container keeps between runs, each with a label. All other files are recreated at each start.
     pub fn persistent_files(&self, id: InstanceId, container: &api::Name) -> Vec<(&'static str, PathBuf)> {
         let paths = self.inner.paths(id).container(container);
         vec![("writable layer", paths.upper()), ("host name", paths.last_hostname())]
@@ -199,7 +199,7 @@ impl Engine {
         Ok(self.inner.exit_status_locked(id))
     }
 
-    /// Removes all of the pod.
+    /// Kills the pod and removes its cgroups, mounts and directories.
     pub fn remove(&self, id: InstanceId) -> Result<()> {
         let lock = self.inner.lock(id);
         let held = lock.lock().ignore_poison();
@@ -218,13 +218,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Holds the pod still, or lets it go on.
+    /// Freezes or thaws the pod.
     pub fn freeze(&self, id: InstanceId, frozen: bool) -> Result<()> {
         self.running_pod(id)?;
         self.inner.layout.freeze(&self.inner.cgroup(id), frozen)
     }
 
-    /// Holds containers of a pod that runs to other limits, and remembers them.
+    /// Changes the resource limits of containers in a running pod, and saves them in the pod's record.
     pub fn update_limits(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
         let lock = self.inner.lock(id);
         let _held = lock.lock().ignore_poison();
@@ -237,7 +237,7 @@ impl Engine {
         write_json(&self.inner.paths(id).pod_file(), &pod)
     }
 
-    /// Lets those begin that wait until this container is healthy.
+    /// Reports a container as healthy, so that the shim starts the containers that depend on it.
     pub fn mark_healthy(&self, id: InstanceId, healthy: &api::Name) -> Result<PodStatus> {
         match self.inner.request(id, &Request::Healthy(healthy.clone()))? {
             (_, Response::Running(running)) => Ok(self.inner.status_of(id, &running)),
@@ -245,19 +245,19 @@ impl Engine {
         }
     }
 
-    /// Signals the main process of a container, or of each.
+    /// Sends a signal to the main process of one container, or of all containers if none is named.
     pub fn signal(&self, id: InstanceId, container: Option<&api::Name>, signal: i32) -> Result<()> {
         let request = container.map_or(Request::Signal(signal), |container| Request::SignalOne(container.clone(), signal));
         match self.inner.request(id, &request) {
             Ok((_, Response::Refused(why))) => Err(Error::text(why)),
             Ok(_) => Ok(()),
-            // Its program has ended by itself, and its shim with it.
+            // The program has already exited, and so has its shim.
             Err(_) if self.inner.connect(id).is_err() => Err(not_running(id)),
             Err(error) => Err(error),
         }
     }
 
-    /// The pod as asked for and as it runs, or a sentence saying that it does not.
+    /// Returns the configuration and current state of a running pod. Fails if the pod is not running.
     pub fn running_pod(&self, id: InstanceId) -> Result<(PodRun, Running)> {
         let pod = read_json::<PodRun>(&self.inner.paths(id).pod_file())?;
         match (pod, self.inner.request(id, &Request::Status)) {
@@ -273,7 +273,7 @@ impl EngineState {
         PodPaths::new(&self.options, id)
     }
 
-    /// Writes down what was asked for, where the rest of the pod will be.
+    /// Creates the pod's directories and saves its configuration there.
     fn save_pod(&self, pod: &PodRun) -> Result<PodPaths> {
         let paths = self.paths(pod.id);
         for directory in [&paths.run, &paths.state, &paths.log] {
@@ -313,9 +313,10 @@ impl EngineState {
         }
     }
 
-    /// What a pod without a shim is: ended, by its record. While somebody changes the pod, only what the record says.
+    /// Returns the status of a pod that has no shim. If another thread is changing the pod, this only reads the exit record and
+    /// does not clean up.
     fn exit_status(&self, id: InstanceId) -> PodStatus {
-        // One that was removed has no lock any more, and gets none for the news that its shim has ended.
+        // A removed pod has no lock any more. Do not create a new one just because its shim has exited.
         if !self.paths(id).state.exists() {
             return stopped(id, None);
         }
@@ -326,10 +327,10 @@ impl EngineState {
         }
     }
 
-    /// As [`Inner::ended`], and the caller is the one who changes the pod. Without a record the shim was killed: then the
-    /// rest is.
+    /// Like [`EngineState::exit_status`], for a caller that holds the pod's lock. A missing exit record means that the shim was
+    /// killed, so the pod's remaining processes are killed too.
     fn exit_status_locked(&self, id: InstanceId) -> PodStatus {
-        // Only a pod that was started, and whose shim is really gone, can have lost its record.
+        // The record counts as lost only if the pod was started and its shim has really exited.
         let lost = self.record(id).is_none() && self.paths(id).task_file().exists() && self.connect(id).is_err();
         self.status_from_record(id, if lost { self.recover_killed_shim(id) } else { self.record(id) })
     }
@@ -351,13 +352,14 @@ impl EngineState {
         }
     }
 
-    /// The shim was killed: kill what it left, and write the record it could not write.
+    /// Cleans up after a killed shim: kills the pod's remaining processes and writes the missing exit record.
     fn recover_killed_shim(&self, id: InstanceId) -> Option<ExitRecord> {
         let path = self.cgroup(id);
         if let Err(error) = self.layout.kill(&path).and_then(|()| self.layout.remove(&path)) {
             tracing::warn!(%id, %error, "could not clean up behind a shim");
         }
-        // A pod that its lease has ended has no exit code, as after a power cut. It starts again whatever its restart policy.
+        // A pod that was killed because its lease expired gets no exit code, as after a power cut. It restarts whatever its
+        // restart policy.
         let task = self.paths(id).task_file();
         if read_json::<ShimTask>(&task).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
             let _ = fs::remove_file(task);
@@ -369,7 +371,7 @@ impl EngineState {
             exit_code: 128 + libc::SIGKILL,
             message: Some("the process that looks after the pod was killed from outside, so the pod was stopped".to_owned()),
         };
-        // The shim, in its last moment, may have been quicker: the first record stays.
+        // The shim may have written a record just before it died. The first record wins.
         if let Some(first) = self.record(id) {
             return Some(first);
         }
@@ -379,7 +381,7 @@ impl EngineState {
         Some(record)
     }
 
-    /// Runs a shim and waits for its first word.
+    /// Starts a shim and waits for its start message.
     fn start_shim(&self, run: &Path) -> Result<Running> {
         let mut shim = self.program.spawn(|shim| {
             shim.arg(run).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -394,10 +396,10 @@ impl EngineState {
         }
     }
 
-    /// Makes sure that nothing of the pod runs.
+    /// Stops the pod and ensures that none of its processes is left.
     fn stop(&self, id: InstanceId, grace: Span) -> Result<()> {
         let Ok(connection) = self.connect(id) else {
-            // Nothing to ask; but something may be left of a shim that was killed.
+            // There is no shim, but a killed shim may have left processes behind.
             return self.layout.kill(&self.cgroup(id));
         };
         let shim = getsockopt(&connection, PeerCredentials).map(|c| c.pid()).map_err(|e| Error::call("find the shim", e))?;
@@ -406,7 +408,7 @@ impl EngineState {
         let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         match send_request(connection, &Request::Stop(grace.0)) {
             Ok((connection, _)) if sys::wait_readable(connection.as_fd(), millis)? => return Ok(()),
-            // The program has just ended by itself, and its shim with it, before it could answer.
+            // The program and its shim exited before the shim could respond.
             Err(_)
                 if process.as_ref().map_or(Ok(true), |process| sys::wait_readable(process.as_fd(), SHIM_EXIT_TIMEOUT_MS))? =>
             {
@@ -414,7 +416,7 @@ impl EngineState {
             }
             _ => {}
         }
-        // Should never be: the shim neither ended nor killed, or is deaf. Do its work.
+        // This should not happen: the shim failed to stop the pod or is unresponsive. Kill it and clean up in its place.
         tracing::warn!(%id, "a shim did not stop its pod in time");
         if let Ok(process) = process {
             sys::pidfd_signal(process.as_fd(), libc::SIGKILL)?;
@@ -423,7 +425,8 @@ impl EngineState {
         Ok(())
     }
 
-    /// Removes what a run leaves: cgroups, mounts in our namespace, the run directory. Nothing of the pod runs.
+    /// Removes the leftovers of a run: its processes and cgroups, its mounts in the agent's mount namespace, and the run
+    /// directory.
     fn clean(&self, id: InstanceId) -> Result<()> {
         let path = self.cgroup(id);
         self.layout.kill(&path)?;

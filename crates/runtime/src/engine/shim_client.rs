@@ -1,4 +1,4 @@
-//! Speaking with shims, from the agent's side: the first word of a new one, then requests on its socket.
+//! The agent's client for shims: reads the start message of a new shim, and sends requests on its control socket.
 
 use crate::{
     Error, Result,
@@ -18,22 +18,23 @@ use std::{
     time::Duration,
 };
 
-/// How long a shim may take to say whether its pod runs, in milliseconds.
+/// The timeout for a shim to report whether its pod started, in milliseconds.
 const START_TIMEOUT_MS: i32 = 90_000;
-/// How long a shim may take to answer.
+/// The timeout for a shim's response to a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A shim answers at once. One that does not for so many milliseconds may have been stopped (SIGSTOP), and is told to go on.
+/// A shim normally responds at once. After this many milliseconds without a response it is sent SIGCONT, in case SIGSTOP has
+/// stopped it.
 const SIGCONT_DELAY_MS: i32 = 500;
-/// Longest first message of a shim.
+/// Maximum size of a shim's start message.
 const MAX_START_MESSAGE_BYTES: usize = 64 << 10;
 
-/// Connects to the shim whose socket lies in this directory.
+/// Connects to the shim's control socket in a pod's run directory.
 pub fn connect(run: &Path) -> Result<UnixStream> {
     let directory = sys::open_directory(run)?;
     UnixStream::connect(socket_in(&directory)).map_err(|e| Error::io("reach the shim at", &run.join(SOCKET), e))
 }
 
-/// One request, one answer.
+/// Sends one request and reads the response. Returns the connection for further use.
 pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(UnixStream, Response)> {
     let mut line = serde_json::to_vec(request).map_err(|e| Error::text(e.to_string()))?;
     line.push(b'\n');
@@ -41,7 +42,7 @@ pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(Un
     set.map_err(|e| Error::call("ask the shim", e))?;
     if !sys::wait_readable(connection.as_fd(), SIGCONT_DELAY_MS)? {
         let shim = getsockopt(&connection, PeerCredentials).map_err(|e| Error::call("find the shim", e))?.pid();
-        // It may just have gone, and who waits for its answer finds that out.
+        // If the shim has just exited, the read below reports that.
         let _ = sys::pidfd(shim).and_then(|shim| sys::pidfd_signal(shim.as_fd(), libc::SIGCONT));
     }
     let answer = read_line(&mut connection).map_err(|error| Error::call("hear the shim", error))?;
@@ -51,13 +52,13 @@ pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(Un
     Ok((connection, response))
 }
 
-/// One line, and nothing of what follows it, which is a container's output.
+/// Reads exactly one line. The bytes after it are container output, and stay in the socket.
 fn read_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
     let (mut line, mut buffer) = (Vec::new(), [0; 1024]);
     while line.len() < LINE_MAX {
         let seen = match recv(connection.as_raw_fd(), &mut buffer, MsgFlags::MSG_PEEK) {
             Ok(seen) => &mut buffer[..seen],
-            // A machine that was held still for a moment interrupts who waits with a limit (signal(7)).
+            // A read with a timeout is interrupted when the process is stopped and resumed (signal(7)).
             Err(nix::Error::EINTR) => continue,
             Err(error) => return Err(error.into()),
         };
@@ -72,7 +73,7 @@ fn read_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// What a shim that was just started says.
+/// Reads the start message from the standard output of a new shim.
 pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
     let mut text = Vec::new();
     let mut buffer = [0; 4096];

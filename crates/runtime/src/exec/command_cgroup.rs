@@ -1,7 +1,7 @@
-//! The cgroup of one command that was run in a container: all that it has started is in there, whatever it calls itself and whoever its
-//! parent is by now, so that nothing of it is left when it has to end.
+//! The cgroup of one exec command. It holds every process that the command starts, even after reparenting, so that all of them
+//! can be killed.
 //!
-//! It lies below the container's own, in one hierarchy only, and limits nothing.
+//! It is a child of the container's cgroup, exists in only one hierarchy and sets no limits.
 
 use crate::{
     Error, Result,
@@ -10,31 +10,31 @@ use crate::{
 };
 use std::{fs, os::fd::AsFd as _, path::PathBuf, time::Duration};
 
-/// Shortest pause between looks at what is left, and how many of it the longest is.
+/// The shortest interval between polls of the cgroup. It grows to at most `MAX_BACKOFF` times this value.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: u32 = 25;
-/// What hears that nobody wants it any more has so many looks to end in its own way: a second.
+/// The number of polls (about one second) that processes get to exit after SIGHUP.
 const HANGUP_POLLS: u32 = 32;
-/// Then so many to die: ten seconds. What is held still, or waits for a disk, dies later.
+/// The number of polls (about ten seconds) to wait after SIGKILL. A process that is frozen or blocked on disk I/O dies later.
 const KILL_POLLS: u32 = 210;
-/// Looks at a cgroup that the kernel has not let go of yet.
+/// Maximum attempts to remove a cgroup that the kernel has not released yet.
 const MAX_REMOVE_ATTEMPTS: u32 = 100;
-/// Rounds of looking for what a command has started while it was moved.
+/// Maximum number of scans for processes that a command forked while it was being moved into the cgroup.
 const MAX_ADOPT_ROUNDS: u32 = 50;
 
-/// A command's cgroup.
+/// The cgroup that tracks the processes of one exec command.
 pub struct ExecCgroup {
     layout: CgroupLayout,
-    /// The container's.
+    /// The path of the container's cgroup.
     parent: String,
     own: String,
 }
 
 impl ExecCgroup {
-    /// Makes one for a command in the container with this cgroup.
+    /// Creates a cgroup for a command below the container's cgroup.
     pub fn create(container: &str) -> Result<Self> {
         let layout = CgroupLayout::detect()?;
-        // What a system container sees of its cgroup, and may change.
+        // A system container sees, and may change, only the `inner` cgroup.
         let inner = format!("{container}/inner");
         let parent = if layout.tracking_dir(&inner).is_dir() { inner } else { container.to_owned() };
         let own = format!("{parent}/exec-{:08x}", u32::from_be_bytes(base::env::random_bytes()));
@@ -43,7 +43,7 @@ impl ExecCgroup {
         Ok(Self { layout, parent, own })
     }
 
-    /// What a process writes 0 into to be in the container's cgroups and in this one.
+    /// Opens the files to which a process writes 0 to join the container's cgroups and this one.
     pub fn open_join_files(&self) -> Result<Vec<fs::File>> {
         self.layout.open_join_files(&self.parent, &self.own)
     }
@@ -56,7 +56,8 @@ impl ExecCgroup {
         cgroup::processes_in(&self.directory())
     }
 
-    /// Whether nothing is left within so many looks, which become rarer.
+    /// Whether the cgroup becomes empty within `polls` polls at growing intervals. Calls `meanwhile` after each poll that finds a
+    /// process.
     fn is_empty_within(&self, polls: u32, mut meanwhile: impl FnMut()) -> bool {
         (0..polls).any(|look| {
             let empty = self.processes().is_empty();
@@ -68,8 +69,8 @@ impl ExecCgroup {
         })
     }
 
-    /// Takes in a process that runs already, with what it has started meanwhile: its family, and who has this in its environment, as those
-    /// have that have left it.
+    /// Moves a running process and its descendants into the cgroup. Descendants that were reparented are recognised by the
+    /// environment entry `mark`.
     pub fn adopt(&self, first: i32, mark: &str) {
         let entrance = self.directory().join("cgroup.procs");
         for _ in 0..MAX_ADOPT_ROUNDS {
@@ -82,7 +83,7 @@ impl ExecCgroup {
             if outside.is_empty() {
                 return;
             }
-            // One that has ended meanwhile cannot be moved, and need not be.
+            // A process that has exited meanwhile cannot be moved, which is harmless.
             outside.iter().for_each(|pid| drop(fs::write(&entrance, pid.to_string())));
         }
     }
@@ -93,7 +94,8 @@ impl ExecCgroup {
         }
     }
 
-    /// Ends all that is in it. What can hear a hang-up, as of a terminal that is closed, may tidy up first.
+    /// Kills all processes in the cgroup. If `gently` is set, they first get SIGHUP, as when a terminal closes, and time to clean
+    /// up.
     pub fn terminate(&self, gently: bool) {
         if gently {
             self.signal(libc::SIGHUP);
@@ -104,8 +106,8 @@ impl ExecCgroup {
         self.is_empty_within(KILL_POLLS, || self.signal(libc::SIGKILL));
     }
 
-    /// Removes it. What the command has left running, as a service that it was to start, is the container's from now on. A cgroup that
-    /// cannot be removed goes with the container's.
+    /// Removes the cgroup. Processes that the command left running, such as a daemon that it started, move to the container's
+    /// cgroup. If removal fails, the cgroup is removed later with the container's.
     pub fn remove(self) {
         let (directory, above) = (self.directory(), self.layout.tracking_dir(&self.parent).join("cgroup.procs"));
         for attempt in 1..=MAX_REMOVE_ATTEMPTS {

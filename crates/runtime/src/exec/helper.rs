@@ -1,7 +1,7 @@
-//! The other side of `exec`: a process of our own binary that brings a command into a container and looks after it.
+//! The exec helper: a process of the Roost binary that starts a command in a container and monitors it.
 //!
-//! The library's own way leaves out the system call filter and the user namespace, so this is done here: cgroup,
-//! namespaces, bounding set, user, no-new-privileges, filter, all as the container's first program has them.
+//! libcontainer's own exec omits the seccomp filter and the user namespace, so the helper does the work itself. It applies the
+//! same cgroup, namespaces, bounding set, user, `no_new_privs` flag and filter as the container's first process has.
 
 use crate::{
     Error, Result,
@@ -32,15 +32,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// `roost shim exec`: the order comes on standard input, which is a socket. The work is done by a child that outlives its parent, so that
-/// nobody has to wait for it.
+/// Runs `roost shim exec` and returns its exit code. Standard input is a socket that delivers the task. The work is done in a
+/// forked child that outlives this process, so that the agent does not have to wait for it.
 pub(crate) fn run() -> u8 {
-    // SAFETY: there is one thread.
+    // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => 1,
         0 => {
             let Ok(socket) = std::io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from) else { return 2 };
-            // What ends the agent's session is no end of ours: that its socket is closed, is.
+            // Leave the agent's session: the helper must exit when its socket closes, not when that session ends.
             let _ = nix::unistd::setsid();
             u8::from(
                 start_and_monitor(&socket)
@@ -72,17 +72,17 @@ fn start_and_monitor(socket: &UnixStream) -> Result<()> {
             return Err(error);
         }
     };
-    // The agent may be gone already, which is heard in a moment.
+    // If the agent has already gone, the monitor notices that next.
     let _ = send_response(socket, &Response::Entered, terminal.as_ref());
     drop(terminal);
     if let Err(error) = monitor::monitor(socket, &command, group) {
-        // Nobody can be told but by the end.
+        // The error cannot be reported. The agent only sees the socket close.
         tracing::debug!(%error, "a command is not looked after");
     }
     Ok(())
 }
 
-/// All that must be found out before the server's files are out of sight.
+/// The data needed to enter a container. It is collected while the host's file system is still visible.
 struct Entry {
     process: OwnedFd,
     cgroup_files: Vec<std::fs::File>,
@@ -95,14 +95,14 @@ struct Entry {
 
 fn enter(task: &Enter, streams: Vec<OwnedFd>, group: &ExecCgroup) -> Result<StartedCommand> {
     let entry = prepare(task, group)?;
-    // Nobody inside may look into us while we are half inside (CVE-2016-9962).
-    // SAFETY: plain numbers.
+    // Processes in the container must not be able to inspect the helper while it is entering (CVE-2016-9962).
+    // SAFETY: the call takes only integers.
     unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0) };
     sys::join_namespaces(entry.process.as_fd(), libc::CLONE_NEWPID)?;
     let (error_reader, error_writer) = sys::pipe()?;
     let (reaper, link) = Reaper::pair()?;
     let pair = task.request.terminal.map(|_| UnixStream::pair()).transpose().map_err(|e| Error::call("make a socket", e))?;
-    // SAFETY: there is one thread.
+    // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => Err(Error::errno("fork")),
         0 => {
@@ -119,7 +119,7 @@ fn enter(task: &Enter, streams: Vec<OwnedFd>, group: &ExecCgroup) -> Result<Star
     }
 }
 
-/// Waits until the command is about to run. Gives the controlling end of its terminal.
+/// Waits until the child has entered the container. Returns the pty master if the command has a terminal.
 fn wait_until_entered(child: i32, error_pipe: &OwnedFd, terminal: Option<&UnixStream>) -> Result<Option<OwnedFd>> {
     let mut text = [0; 4096];
     let length = sys::read_some(error_pipe, &mut text).map_err(|e| Error::call("hear of the command", e))?;
@@ -170,8 +170,8 @@ fn check_workdir(root: BorrowedFd<'_>, workdir: &str) -> Result<()> {
         .map_err(|_| Error::text(format!("there is no directory {workdir:?} in the container")))
 }
 
-/// In the child: goes inside and becomes the command. Says why if it cannot even go inside; from there on the command's own
-/// standard error is told.
+/// Enters the container and executes the command. This runs in the child. A failure to enter is written to `error_pipe`, and
+/// later errors go to the command's standard error.
 fn exec_command(entry: Entry, streams: Vec<OwnedFd>, terminal: Option<i32>, error_pipe: OwnedFd) -> StartFailure {
     if let Err(error) = enter_container(&entry, &streams) {
         let _ = std::fs::File::from(error_pipe).write_all(error.to_string().as_bytes());
@@ -185,14 +185,14 @@ fn exec_command(entry: Entry, streams: Vec<OwnedFd>, terminal: Option<i32>, erro
 
 fn enter_container(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
     for mut entrance in &entry.cgroup_files {
-        // 0 is the writer itself.
+        // Writing 0 moves the writing process.
         entrance.write_all(b"0").map_err(|e| Error::call("enter the container's cgroup", e))?;
     }
     if !entry.oom_score.is_empty() {
-        // Raised only: whoever starts us may be better protected than a container.
+        // This only raises the score: the agent may be better protected from the OOM killer than a container.
         let _ = std::fs::write("/proc/self/oom_score_adj", &entry.oom_score);
     }
-    // As long as we are root of the server, who may raise them.
+    // Set the rlimits while we are still the host's root, which may raise them.
     entry.limits.apply();
     let mut kinds = libc::CLONE_NEWNS | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
     if entry.user_namespace {
@@ -206,12 +206,12 @@ fn enter_container(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
 
 fn install_streams(streams: &[OwnedFd]) -> Result<()> {
     for (number, stream) in (0..3).zip(streams) {
-        // SAFETY: standard streams are ours to replace.
+        // SAFETY: this process owns its standard streams and may replace them.
         if unsafe { libc::dup2(stream.as_raw_fd(), number) } < 0 {
             return Err(Error::errno("take the command's streams"));
         }
     }
-    // SAFETY: plain numbers. Everything else ends with execve.
+    // SAFETY: the call takes only integers. It marks all other descriptors close-on-exec.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The agent's side of `exec`: starts a helper process, hands it request and streams over a socket, which is from then on what the two
-//! have in common: see [`ExecHandle::control`].
+//! The agent's side of `exec`. It starts a helper process and sends it the request and the streams over a socket. That socket
+//! then serves as the control channel: see [`ExecHandle::control`].
 
 pub mod command_cgroup;
 pub mod helper;
@@ -25,23 +25,22 @@ use std::{
     process::Stdio,
 };
 
-/// How long a helper may take to enter the container, in milliseconds.
+/// The timeout for the helper to enter the container, in milliseconds.
 const ENTER_TIMEOUT_MS: i32 = 30_000;
 
-/// A container that runs, in which a command is to begin.
+/// The running container in which a command is executed.
 pub struct Target {
-    /// Its pod.
+    /// The id of the container's pod.
     pub id: InstanceId,
-    /// Host name inside.
+    /// The host name in the container.
     pub hostname: String,
-    /// Its part of the pod.
     pub container: ContainerRun,
-    /// Its main process.
+    /// The pid of the container's main process.
     pub pid: i32,
 }
 
 impl Target {
-    /// The container that a request means.
+    /// Finds the container that the request names, or the pod's first container.
     pub fn find(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<Self> {
         let (pod, running) = engine.running_pod(id)?;
         let wanted = |container: &ContainerRun| request.container.as_ref().is_none_or(|name| *name == container.name);
@@ -63,7 +62,7 @@ pub fn run_in_app(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Res
     start(engine, &target, request, EntryMethod::Enter(Box::new(enter)))
 }
 
-/// Begins a command in a container, in the way that its kind has.
+/// Starts a command in a container through the exec helper.
 pub fn start(engine: &Engine, target: &Target, request: &ExecRequest, method: EntryMethod) -> Result<ExecHandle> {
     let Target { id, container, .. } = target;
     let path = format!("{}/{id}", engine.options().cgroup_parent);
@@ -75,13 +74,13 @@ pub fn start(engine: &Engine, target: &Target, request: &ExecRequest, method: En
     let (control, theirs) = UnixStream::pair().map_err(|e| Error::call("make a socket", e))?;
     let mut helper = spawn(engine, theirs)?;
     let streams = send_task(&control, &task, request.detached);
-    // It has left its work to a child of nobody, so that no thread has to wait for its end.
+    // The helper forks and exits at once, so no agent thread has to wait for the command to finish.
     let _ = helper.child.wait();
     let Streams { stdin, stdout, stderr } = streams?;
     Ok(ExecHandle { stdin, stdout, stderr, control })
 }
 
-/// Our ends of the command's streams.
+/// The agent's ends of the command's standard streams.
 struct Streams {
     stdin: Option<File>,
     stdout: Option<File>,
@@ -95,7 +94,7 @@ fn spawn(engine: &Engine, socket: UnixStream) -> Result<SpawnedShim> {
     })
 }
 
-/// Sends the order with the command's ends of its streams; gives our ends.
+/// Sends the task and the command's ends of its streams to the helper. Returns the agent's ends.
 fn send_task(socket: &UnixStream, task: &ExecTask, detached: bool) -> Result<Streams> {
     let terminal = task.terminal.is_some();
     let (theirs, mut ours) = match (terminal, detached) {
@@ -125,13 +124,13 @@ const fn no_streams() -> Streams {
     Streams { stdin: None, stdout: None, stderr: None }
 }
 
-/// Three streams that nobody is at the other end of.
+/// Opens `/dev/null` three times, as the standard streams of a detached command.
 fn null_streams() -> Result<Vec<OwnedFd>> {
     let open = || File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
     [open(), open(), open()].into_iter().collect::<std::io::Result<_>>().map_err(|error| Error::call("open /dev/null", error))
 }
 
-/// Three pipes: the command's ends in order, and ours.
+/// Creates pipes for the standard streams. Returns the command's ends (stdin, stdout, stderr) and the agent's ends.
 fn pipes(stdin: bool) -> Result<(Vec<OwnedFd>, Streams)> {
     let (input, mut typed) = sys::pipe().map(|(r, w)| (r, Some(w)))?;
     let (out, out_in) = sys::pipe()?;

@@ -1,5 +1,5 @@
-//! Looks after one command that runs in a container, from outside: passes signals on to it, says how it ended, and ends it with all that it
-//! has started when nobody is there any more who asked for it, be it that they have left or that the agent has died.
+//! Monitors one exec command from outside the container. It forwards signals and reports the exit code. If the client disconnects
+//! or the agent dies, it kills the command and all its descendants.
 
 use crate::{
     Error, Result,
@@ -15,34 +15,33 @@ use std::{
     },
 };
 
-/// A command that has begun.
+/// A running exec command.
 pub struct Command {
-    /// Our child.
+    /// The pid of the helper's child process.
     pub child: i32,
-    /// Who gets signals: the child, or the command that it runs elsewhere.
+    /// The pidfd to which signals are sent: the child, or the command that the child runs in the container.
     pub signal_target: OwnedFd,
-    /// How its end is known.
     pub end: ExitSource,
 }
 
-/// How a command's end is known.
+/// The source of a command's exit code.
 pub enum ExitSource {
-    /// It is that of our child, which this is.
+    /// The command exits together with the helper's child, whose pidfd this is.
     Child(OwnedFd),
-    /// By its parent in the container, which is our child.
+    /// The command's reaper, which is the helper's child, reports the exit code.
     Reaper(Reaper),
 }
 
-/// A command that has begun, and the controlling end of its terminal.
+/// A running command and the master of its pty, if it has one.
 pub type StartedCommand = (Command, Option<OwnedFd>);
 
 impl Command {
-    /// One that has a reaper as its parent, which is our child.
+    /// Creates a command whose parent is the reaper process `child`.
     pub fn with_reaper(child: i32, reaper: Reaper) -> Result<Self> {
         Ok(Self { child, signal_target: reaper.receive_pidfd()?, end: ExitSource::Reaper(reaper) })
     }
 
-    /// Readable when it has ended.
+    /// Returns a descriptor that becomes readable when the command exits.
     fn exit_fd(&self) -> BorrowedFd<'_> {
         match &self.end {
             ExitSource::Child(process) => process.as_fd(),
@@ -50,45 +49,45 @@ impl Command {
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the command to exit and returns its exit code.
     fn wait_for_exit(&self) -> Result<i32> {
         match &self.end {
             ExitSource::Child(_) => wait(self.child),
-            // The container ends only when all that was in it has been waited for.
+            // If the reaper has died, reap it: the container cannot exit until all its processes have been reaped.
             ExitSource::Reaper(reaper) => reaper.receive_exit_code().map_or_else(|| wait(self.child).map(|_| KILLED), Ok),
         }
     }
 
-    /// Waits for its parent in the container, if it has one, which lives on as long as it has something to wait for. A container has not ended
-    /// before all that was in it has been waited for, and not every server's first process does that at once.
+    /// Waits for the command's reaper, if there is one. The reaper lives for as long as it has children. A container cannot exit
+    /// until all its processes have been reaped, and not every host's init reaps promptly.
     fn wait_for_reaper(&self) {
         if let ExitSource::Reaper(_) = &self.end {
-            // It may have been waited for already, when it died before its command.
+            // The reaper may already have been reaped if it died before its command.
             let _ = wait(self.child);
         }
     }
 
-    /// Ends it, and waits. A reaper has to live on, for the others that have died.
+    /// Kills the command and waits for it. The reaper is not killed, because it must reap the other dead processes.
     fn kill(&self) -> Result<()> {
         let target = match &self.end {
             ExitSource::Child(process) => process,
             ExitSource::Reaper(_) => &self.signal_target,
         };
-        // It may be gone already.
+        // The process may already have exited.
         let _ = sys::pidfd_signal(target.as_fd(), libc::SIGKILL);
         self.wait_for_exit().map(drop)
     }
 }
 
-/// The exit code of what was killed.
+/// The exit code of a process that was killed by SIGKILL.
 const KILLED: i32 = 128 + libc::SIGKILL;
 
-/// Until the command has ended, or `control` is closed.
+/// Monitors the command until it exits or `control` is closed.
 pub fn monitor(mut control: &UnixStream, command: &Command, group: ExecCgroup) -> Result<()> {
     let (mut alone, mut let_go) = (false, false);
     loop {
         let [ended, has_input] = sys::wait_for_any([command.exit_fd(), control.as_fd()])?;
-        // First, since it may say what is to become of the rest.
+        // Read the control socket first, because it may specify what happens to leftover processes.
         if has_input {
             let mut buffer = [0; 64];
             match control.read(&mut buffer) {
@@ -105,7 +104,7 @@ pub fn monitor(mut control: &UnixStream, command: &Command, group: ExecCgroup) -
                     return Ok(());
                 }
                 _ => {
-                    // Who is alone is a check whose time is over.
+                    // `ALONE` marks a health check. This one has timed out, so it is killed without a grace period.
                     group.terminate(!alone);
                     command.kill()?;
                     group.remove();
@@ -127,11 +126,11 @@ pub fn monitor(mut control: &UnixStream, command: &Command, group: ExecCgroup) -
     }
 }
 
-/// The exit code of our own child.
+/// Waits for a child process and returns its exit code.
 pub fn wait(child: i32) -> Result<i32> {
     let mut status = 0;
     loop {
-        // SAFETY: our own child; the status lives through the call.
+        // SAFETY: the pid is our own child's, and the status lives through the call.
         if unsafe { libc::waitpid(child, &raw mut status, 0) } == child {
             return Ok(sys::exit_code(status));
         }

@@ -1,69 +1,67 @@
-//! What the two sides of `exec` tell each other: the agent, which command is to begin and how; its helper, whether it has begun.
+//! The messages between the agent and the exec helper: the command to start, and whether it has started.
 
 use api::{spec::Tuning, stream::ExecRequest};
 use driver::runtime::ContainerRun;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// What to run and where.
+/// The command that the exec helper is to run, and its container.
 #[derive(Serialize, Deserialize)]
 pub struct ExecTask {
     /// Path of the container's cgroup.
     pub cgroup: String,
-    /// With a terminal of this size.
+    /// The terminal's columns and rows, if the command has a terminal.
     pub terminal: Option<(u16, u16)>,
-    /// With an input.
+    /// Whether the command's standard input is connected.
     pub stdin: bool,
-    /// By which way.
+    /// How the command enters the container.
     pub way: EntryMethod,
 }
 
-/// How a command gets into a container.
+/// The method by which a command enters a container.
 #[derive(Serialize, Deserialize)]
 pub enum EntryMethod {
-    /// By ourselves.
+    /// The helper joins the namespaces of an application container itself.
     Enter(Box<Enter>),
-    /// By `lxc-attach`.
+    /// The helper runs `lxc-attach` to enter a system container.
     Attach(Attach),
 }
 
-/// What is to be known to enter an application container.
+/// The parameters for entering an application container.
 #[derive(Serialize, Deserialize)]
 pub struct Enter {
-    /// Main process of the container.
+    /// The pid of the container's main process.
     pub pid: i32,
-    /// Host name inside.
+    /// The host name in the container.
     pub hostname: String,
-    /// The container.
     pub container: ContainerRun,
-    /// The command.
     pub request: ExecRequest,
 }
 
-/// What `lxc-attach` is started with. The command's environment travels as environment, never as arguments.
+/// The parameters for running `lxc-attach`. The command's environment is passed as environment variables, never as arguments.
 #[derive(Serialize, Deserialize)]
 pub struct Attach {
-    /// Where it is.
+    /// The path of `lxc-attach`.
     pub program: PathBuf,
-    /// Its own arguments, and the command.
+    /// The arguments of `lxc-attach`, followed by the command.
     pub arguments: Vec<String>,
     /// Environment of the command.
     pub env: Vec<String>,
-    /// First process of the system.
+    /// The pid of the container's init process.
     pub first: i32,
-    /// What that was asked to be held to.
+    /// The container's tuning options, of which the command inherits the rlimits.
     pub tuning: Tuning,
     /// The command's user in the container.
     #[serde(default)]
     pub uid: u32,
 }
 
-/// What the helper says first. With the controlling end of the command's terminal, if it has one.
+/// The helper's first message to the agent. The pty master is sent with it if the command has a terminal.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
-    /// The command begins.
+    /// The command has entered the container and is starting.
     Entered,
-    /// Not entered, because.
+    /// The container could not be entered, for this reason.
     Refused(String),
 }

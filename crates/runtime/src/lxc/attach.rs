@@ -1,4 +1,4 @@
-//! Commands in system containers, by `lxc-attach`, which follows the container's own configuration.
+//! The agent's side of `exec` in system containers. It uses `lxc-attach`, which applies the container's own configuration.
 
 use super::{LXC_PATH, require_tool};
 use crate::{
@@ -21,7 +21,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Runs a command.
+/// Runs a command in a system container.
 pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle> {
     let target = Target::find(engine, id, request)?;
     let container = &target.container;
@@ -30,7 +30,7 @@ pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<
     let words = with_workdir(root.as_fd(), request)?;
     let paths = PodPaths::new(engine.options(), id).container(&container.name);
     let (name, uid, gid) = (paths.lxc_name(), user.uid.to_string(), user.gid.to_string());
-    // Capabilities only: whoever left the container's cgroups as well would be held by nothing.
+    // Elevate only capabilities. A command that also skipped the container's cgroups would have no limits at all.
     let more = if request.privileged { &["--elevated-privileges=CAP"][..] } else { &[] };
     let own = ["-n", &name, "-P", LXC_PATH, "--keep-env", "-u", &uid, "-g", &gid];
     let own = own.iter().chain(more).chain(&["--"]);
@@ -47,7 +47,8 @@ pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<
     exec::start(engine, &target, request, EntryMethod::Attach(attach))
 }
 
-/// The command, in the directory asked for: `lxc-attach` itself starts it in `/`.
+/// Returns the command line, wrapped in a shell that changes to the requested directory if there is one. `lxc-attach` always
+/// starts in `/`.
 fn with_workdir(root: BorrowedFd<'_>, request: &ExecRequest) -> Result<Vec<String>> {
     let Some(directory) = request.workdir.as_deref().filter(|directory| *directory != "/") else {
         return Ok(request.command.clone());

@@ -1,4 +1,4 @@
-//! Renders a system container as a configuration for LXC (lxc.container.conf(5)). Pure.
+//! Renders the LXC configuration of a system container (lxc.container.conf(5)). This module does no I/O of its own.
 
 use super::{fstab, security_options};
 use crate::{
@@ -10,42 +10,40 @@ use crate::{
 use driver::runtime::{ContainerRun, MountRun};
 use std::{fmt::Write as _, path::Path};
 
-/// Where LXC keeps what its configurations share.
+/// The directory of LXC's shared configuration files.
 const LXC_CONFIG_DIR: &str = "/usr/share/lxc/config";
 
-/// All that the configuration depends on.
+/// The inputs for rendering an LXC configuration.
 pub struct RenderInput<'a> {
-    /// Host name inside.
+    /// The host name in the container.
     pub hostname: &'a str,
-    /// The container.
     pub container: &'a ContainerRun,
-    /// Root file system, mounted.
+    /// The mount point of the root file system.
     pub root: &'a Path,
-    /// Network namespace.
+    /// The path of the pod's network namespace.
     pub netns: &'a Path,
     /// The user namespace that owns the network namespace. Without it, LXC creates a user namespace that has no rights over the network.
     pub userns: Option<&'a Path>,
-    /// What is refused of system calls.
+    /// The path of the seccomp profile.
     pub seccomp: &'a Path,
-    /// Host directories inside, where they lie now.
+    /// The bind mounts, with sources that `lxc-start` can access.
     pub mounts: &'a [MountRun],
-    /// A `/sys` to be shown instead of one of its own.
+    /// A prepared `/sys` to bind-mount instead of letting LXC mount one.
     pub sys: Option<&'a Path>,
-    /// Terminal that its console leads to. None: the first program has `lxc-start`'s own streams.
+    /// The pty for the container's console. If `None`, the first process inherits the streams of `lxc-start`.
     pub console: Option<&'a Path>,
-    /// Where an init says that it is up: a socket of the network namespace.
+    /// The name of the abstract socket on which init reports readiness (`NOTIFY_SOCKET`).
     pub ready: Option<&'a str>,
-    /// User of the first program.
+    /// The uid of the first process.
     pub uid: u32,
-    /// Its group.
+    /// The gid of the first process.
     pub gid: u32,
-    /// Path of the container's cgroup below the root of each hierarchy.
+    /// The container's cgroup path, relative to the root of each hierarchy.
     pub cgroup: &'a str,
-    /// Cgroups of this server.
     pub layout: &'a CgroupLayout,
 }
 
-/// The configuration's text. Refuses what would begin a new line: each line is a command to LXC.
+/// Renders the configuration. Rejects values with a line break, which could inject another LXC setting.
 pub fn render(input: &RenderInput<'_>) -> Result<String> {
     limits::check(input.layout, &input.container.limits)?;
     let mut text = String::new();
@@ -78,7 +76,7 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
         ("lxc.init.uid", input.uid.to_string()),
         ("lxc.init.gid", input.gid.to_string()),
         ("lxc.signal.halt", container.stop_signal.to_string()),
-        // The outer cgroup holds the limits, the inner one is all the container sees.
+        // The outer cgroup holds the limits. The container sees only the inner one.
         ("lxc.cgroup.relative", "0".to_owned()),
         ("lxc.cgroup.dir.monitor", format!("{}-keeper", input.cgroup)),
         ("lxc.cgroup.dir.container", input.cgroup.to_owned()),
@@ -88,10 +86,10 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
         all.push(("lxc.environment", DEFAULT_PATH.to_owned()));
     }
     if input.console.is_some() {
-        // Busybox's init otherwise speaks to the streams it was started with, which are not the console but lxc-start's own.
+        // Otherwise BusyBox's init writes to its inherited streams, which are those of lxc-start and not the console.
         all.push(("lxc.environment", "CONSOLE=/dev/console".to_owned()));
     }
-    // sd_notify(3): a name without a file begins with @.
+    // A leading @ denotes an abstract socket (sd_notify(3)).
     all.extend(input.ready.map(|name| ("lxc.environment", format!("NOTIFY_SOCKET=@{name}"))));
     all.extend(container.env.iter().map(|entry| ("lxc.environment", entry.clone())));
     all.extend(own.iter().map(|(key, value)| (key.as_str(), value.clone())));
@@ -99,12 +97,13 @@ fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a s
     if container.read_only {
         all.push(("lxc.rootfs.options", "ro".to_owned()));
     }
-    // Asked for in so many words, and so the last to speak. What Roost relies on was refused when it was asked for.
+    // The user's raw LXC keys come last, so that they override ours. Keys that Roost relies on were already rejected by
+    // validation.
     all.extend(container.system.lxc.iter().map(|(key, value)| (key.as_str(), value.clone())));
     all
 }
 
-/// How far the container is trusted: whose root it is, what it sees of the kernel.
+/// Returns the isolation settings: id mapping, dropped capabilities, nesting, and the mounts of `/proc` and `/sys`.
 fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
     let nesting = input.container.system.nesting;
     let mut all = vec![("lxc.include", format!("{LXC_CONFIG_DIR}/common.conf"))];
@@ -130,7 +129,7 @@ fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
     all
 }
 
-/// What is mounted inside another has to come after it.
+/// Returns the mount entries, sorted so that a nested mount comes after its parent.
 fn mounts(input: &RenderInput<'_>) -> Vec<String> {
     let directories = input.mounts.iter().map(|m| {
         let kind = if m.source.is_file() { "file" } else { "dir" };
@@ -143,7 +142,7 @@ fn mounts(input: &RenderInput<'_>) -> Vec<String> {
     all.into_iter().map(|(_, entry)| entry).collect()
 }
 
-/// LXC writes what is not empty into files of the cgroup, by their names.
+/// Returns the resource limits as `lxc.cgroup*` keys. LXC writes each non-empty value to the cgroup file of that name.
 fn limits(input: &RenderInput<'_>) -> Vec<(String, String)> {
     let kind = if matches!(input.layout, CgroupLayout::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
     let all = limits::initial_settings(input.layout, &input.container.limits).into_iter();

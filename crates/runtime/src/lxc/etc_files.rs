@@ -1,8 +1,8 @@
-//! `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a whole system: files like all others, which its programs may write, replace
-//! and link elsewhere.
+//! Maintains `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` in a system container. They are regular files there, which its
+//! programs may edit, replace or turn into symlinks.
 //!
-//! What Roost has to say in them it says anew at each start, between two lines of its own; everything else in them stays. A host name has
-//! no room for such lines: it is the container's until somebody gives the system another.
+//! At each start Roost rewrites its own block between two marker lines and keeps the rest of the file. `/etc/hostname` cannot
+//! hold markers, so Roost updates it only until the user sets a different name.
 
 use crate::{Error, Result, container::oci_spec, rootfs, sys};
 use driver::runtime::PodRun;
@@ -19,19 +19,19 @@ use std::{
 
 const BEGIN: &str = "# Roost writes this part anew at each start.";
 const END: &str = "# Everything else is kept.";
-/// Longer files are not ours to read; they stay as they are.
+/// Maximum size of a file that Roost edits. A larger file is not read.
 const FILE_MAX: u64 = 1 << 20;
 
-/// One of the files as it was found.
+/// The current state of one of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum FileState {
     Missing,
     Text(String),
-    /// A link, or anything else that is no text.
+    /// A symlink, or anything else that is not a small text file.
     Other,
 }
 
-/// Makes the files in `root` say what they should. `memory` keeps the host name that was given last, over stop and start.
+/// Updates the three files below `root`. `name_file` stores the host name that Roost last assigned, across restarts.
 pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, name_file: &Path) -> Result<()> {
     rootfs::create_dir_in_root(root, Path::new("/etc"), owner)?;
     let etc = sys::open_in_root(root, Path::new("/etc"), OFlag::O_PATH | OFlag::O_DIRECTORY)?;
@@ -54,7 +54,7 @@ pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, name_file: &Path) -
     written.map_err(|e| Error::io("write", name_file, e))
 }
 
-/// Opens files only: a device that is opened may do something.
+/// Reads a file's state. Only regular files are opened, because opening a device can have side effects.
 fn read_state(path: &Path) -> Result<FileState> {
     let about = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(FileState::Missing),
@@ -67,7 +67,7 @@ fn read_state(path: &Path) -> Result<FileState> {
     Ok(String::from_utf8(bytes).map_or(FileState::Other, FileState::Text))
 }
 
-/// Beside the old one and over it, so that it is never half there. In the directory itself: no name here is followed.
+/// Replaces a file atomically, by writing a temporary file in the same directory and renaming it. Symlinks are not followed.
 fn replace(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
     let new = path.with_extension("roost-new");
     match fs::remove_file(&new) {
@@ -80,7 +80,8 @@ fn replace(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
     fs::rename(&new, path)
 }
 
-/// What `/etc/hosts` is to say; none: it says so, or is no longer ours to write. `again`: the container has been started before.
+/// Returns the new contents of `/etc/hosts`, or `None` if it is up to date or the user has taken it over. `restarted` is true if
+/// the container has been started before.
 fn hosts(found: &FileState, restarted: bool, pod: &PodRun) -> Option<String> {
     let names = oci_spec::host_entries(pod);
     let text = match found {
@@ -97,7 +98,8 @@ fn hosts(found: &FileState, restarted: bool, pod: &PodRun) -> Option<String> {
     (new != text).then_some(new)
 }
 
-/// The name that was given last gives way to the present one; one that the system has from somebody else stays.
+/// Returns the new contents of `/etc/hostname`, or `None` to leave it. The name that Roost last assigned is replaced by the
+/// current one, and a name set by the user is kept.
 fn hostname(found: &FileState, last_name: Option<&str>, name: &str) -> Option<String> {
     match (found, last_name) {
         (FileState::Other, Some(_)) => None,
@@ -110,7 +112,8 @@ fn hostname(found: &FileState, last_name: Option<&str>, name: &str) -> Option<St
     }
 }
 
-/// Before its first start an image's own is about another network. Later one without our part is somebody's decision.
+/// Returns the new contents of `/etc/resolv.conf`, or `None` to leave it. The image's file is replaced at the first start,
+/// because it describes another network. Later, a file without Roost's block is the user's choice and is kept.
 fn resolv_conf(found: &FileState, restarted: bool, ours: &str) -> Option<String> {
     match found {
         FileState::Text(text) if !text.trim().is_empty() => match replace_block(text, ours) {
@@ -123,12 +126,12 @@ fn resolv_conf(found: &FileState, restarted: bool, ours: &str) -> Option<String>
     }
 }
 
-/// What Roost says, between its two lines.
+/// Wraps Roost's lines in the two marker lines.
 fn managed_block(ours: &str) -> String {
     format!("{BEGIN}\n{}{END}\n", with_final_newline(ours))
 }
 
-/// The text with another part of ours; none if there is none in it.
+/// Replaces Roost's block in `text`. Returns `None` if there is no such block.
 fn replace_block(text: &str, ours: &str) -> Option<String> {
     let (before, rest) = text.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
@@ -158,7 +161,7 @@ mod tests {
         }
     }
 
-    /// A root, and what was given before.
+    /// A temporary root file system, with the file that stores the last assigned host name.
     struct System(tempfile::TempDir);
 
     impl System {
@@ -195,7 +198,7 @@ mod tests {
         for file in ["hosts", "resolv.conf"] {
             fs::write(system.path(file), format!("# mine\n{}192.0.2.7 added\n", system.read(file))).unwrap();
         }
-        // Elsewhere, and under another name.
+        // Restart with a different address and host name.
         system.start(&pod("c2.example", [10, 1, 9, 4]));
         assert_eq!(system.read("hostname"), "c2.example\n");
         let hosts = system.read("hosts");
@@ -223,7 +226,7 @@ mod tests {
         symlink("/run/resolvconf/resolv.conf", system.path("resolv.conf")).unwrap();
         system.start(&pod);
         assert!(system.path("resolv.conf").is_symlink());
-        // What changes nothing writes nothing.
+        // An up-to-date file is not rewritten.
         let before = fs::metadata(system.path("hosts")).unwrap().ino();
         system.start(&pod);
         assert_eq!(fs::metadata(system.path("hosts")).unwrap().ino(), before);

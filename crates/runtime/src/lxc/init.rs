@@ -1,4 +1,4 @@
-//! The first process of a system container: which one it is, when it is up, and how it is asked to stop.
+//! The init process of a system container: finds it, detects when it is ready, and requests a shutdown.
 
 use crate::{
     Error,
@@ -25,33 +25,34 @@ use std::{
     time::Duration,
 };
 
-/// How often a starting container is looked at, and how many times at most.
+/// The interval and maximum number of polls while waiting for a container to start.
 const POLL: (Duration, u32) = (Duration::from_millis(5), 6000);
-/// How many looks an init that runs is given until it hears the request to stop: it is up then, and may be stopped.
+/// Maximum number of polls to wait until a running init can receive the stop request. After that the container counts as started
+/// anyway.
 const MAX_HANDLER_POLLS: u32 = 400;
 
 /// `SIGRTMIN + 3` makes systemd halt (systemd(1), "Signals"), which ends a container; `SIGRTMIN` is 34 with glibc.
 const STOP_SYSTEMD: i32 = 37;
 /// `SIGUSR2` makes busybox's init power off (busybox, `init/init.c`).
 const STOP_BUSYBOX: i32 = libc::SIGUSR2;
-/// Where sysvinit hears of run levels (sysvinit, `src/initreq.h`), newest place first.
+/// The paths of sysvinit's control FIFO (sysvinit, `src/initreq.h`), newest location first.
 const INITCTL: [&str; 2] = ["/run/initctl", "/dev/initctl"];
 
-/// How a first process is asked to end.
+/// The method of asking an init process to shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StopMethod {
-    /// By a signal.
+    /// Send this signal.
     Signal(i32),
-    /// By a request for run level 0, into sysvinit's pipe.
+    /// Write a request for run level 0 to sysvinit's FIFO.
     RunLevel,
 }
 
-/// Waits until the container that `keeper` starts is up: its first process, in our numbering.
+/// Waits until the `lxc-start` process `monitor` has started the container. Returns the host pid of the container's init.
 pub fn wait_for_init(paths: &ContainerPaths, monitor: i32) -> Result<i32, StartFailure> {
     let mut handler_polls = 0;
     for _ in 0..POLL.1 {
         match peek_exit_code(monitor) {
-            // It ran, and was quicker than we look. The shim's loop reaps it.
+            // The container ran and exited between two polls. The shim's event loop reaps it.
             Some(0) => return Ok(monitor),
             Some(_) => return Err(StartFailure::setup(failure_message(&paths.lxc()))),
             None => {}
@@ -66,20 +67,20 @@ pub fn wait_for_init(paths: &ContainerPaths, monitor: i32) -> Result<i32, StartF
     Err(StartFailure::setup("lxc-start did not bring the container up in time"))
 }
 
-/// The first process of the container now, if it has one: a system that rebooted has another than before. It is the child of
-/// the keeper that is number one in a numbering of its own.
+/// Returns the container's current init process, which changes when the system reboots. It is the child of `lxc-start` that has
+/// pid 1 in its own PID namespace.
 pub fn find_init(monitor: i32) -> Option<i32> {
     let first = |child: &i32| status_field(*child, "NSpid:").unwrap_or_default().split_whitespace().last() == Some("1");
     procfs::nested_children(monitor).into_iter().find(first)
 }
 
-/// Before it becomes the container's program, its child is the keeper's own program.
+/// Whether the child still runs the same executable as its parent, which means that it has not called `execve` yet.
 pub fn same_program(parent: i32, child: i32) -> bool {
     let file = |pid: i32| fs::metadata(format!("/proc/{pid}/exe")).ok().map(|file| (file.dev(), file.ino()));
     file(parent) == file(child)
 }
 
-/// An init hears the request to stop once it handles or holds back the signal: before that the kernel throws it away.
+/// Whether init can receive the stop request. The kernel discards a signal to pid 1 unless the process handles or blocks it.
 fn accepts_stop(main: i32) -> bool {
     match stop_method(main, None) {
         Some(StopMethod::Signal(signal)) => accepts_signal(main, signal),
@@ -88,15 +89,17 @@ fn accepts_stop(main: i32) -> bool {
     }
 }
 
-/// Asks the first process to stop: an init as it wants to be asked, any other program by its own signal. False: it does not hear yet.
+/// Asks the first process to stop. A known init gets its own kind of request, and any other program gets `stop_signal`. Returns
+/// false if the process cannot receive the request yet.
 pub fn request_stop(stop_signal: i32, main: i32) -> bool {
     match stop_method(main, Some(stop_signal)) {
         Some(StopMethod::RunLevel) if request_halt(main).is_ok() => {}
-        // Not sysvinit, for all its name: busybox under another, which takes this for an order to halt, or anybody's program.
+        // The program is named `init` but is not sysvinit. It may be BusyBox under that name, which halts on SIGPWR, or any other
+        // program.
         Some(StopMethod::RunLevel) if accepts_signal(main, stop_signal) => {
             signal(main, if accepts_signal(main, libc::SIGPWR) { libc::SIGPWR } else { stop_signal });
         }
-        // While it boots, something is mounted over its pipe. This makes it open another (sysvinit's init(8), "SIGNALS").
+        // During boot a mount can hide sysvinit's FIFO. SIGUSR1 makes it open a new one (sysvinit's init(8), "SIGNALS").
         Some(StopMethod::RunLevel) => {
             signal(main, libc::SIGUSR1);
             return false;
@@ -108,11 +111,11 @@ pub fn request_stop(stop_signal: i32, main: i32) -> bool {
 }
 
 fn signal(main: i32, number: i32) {
-    // SAFETY: plain numbers; the process is watched by its keeper, so the number is still its own.
+    // SAFETY: the call takes only integers. `lxc-start` supervises the process, so its pid has not been reused.
     unsafe { libc::kill(main, number) };
 }
 
-/// systemd says that everything it starts at boot is started (systemd(1), `$NOTIFY_SOCKET`).
+/// Whether the init is systemd, which reports when the boot has finished (systemd(1), `$NOTIFY_SOCKET`).
 pub fn notifies_readiness(main: i32) -> bool {
     stop_method(main, None) == Some(StopMethod::Signal(STOP_SYSTEMD))
 }
@@ -123,12 +126,12 @@ fn stop_method(main: i32, stop_signal: Option<i32>) -> Option<StopMethod> {
     stop_method_for(stop_signal.unwrap_or(libc::SIGTERM), &program, &String::from_utf8_lossy(&arguments))
 }
 
-/// None: it is no init that we know.
+/// Chooses the stop method from the executable and command line. Returns `None` if the program is not a known init.
 fn stop_method_for(stop_signal: i32, program: &Path, arguments: &str) -> Option<StopMethod> {
     let name = program.file_name().and_then(|n| n.to_str()).unwrap_or_default();
     let first = arguments.split('\0').next().unwrap_or_default();
     match name {
-        // Somebody knows better: the image has a signal of its own.
+        // A custom stop signal takes precedence.
         _ if stop_signal != libc::SIGTERM => None,
         "systemd" => Some(StopMethod::Signal(STOP_SYSTEMD)),
         "busybox" if first.ends_with("init") || first == "linuxrc" => Some(StopMethod::Signal(STOP_BUSYBOX)),
@@ -137,7 +140,7 @@ fn stop_method_for(stop_signal: i32, program: &Path, arguments: &str) -> Option<
     }
 }
 
-/// The pipe of sysvinit, once it has made it.
+/// Opens sysvinit's control FIFO, if it exists yet.
 fn initctl(main: i32) -> Option<std::os::fd::OwnedFd> {
     let root = sys::open_directory(&PathBuf::from(format!("/proc/{main}/root"))).ok()?;
     INITCTL.into_iter().find_map(|path| {
@@ -164,7 +167,7 @@ fn request_halt(main: i32) -> std::io::Result<()> {
     fs::File::from(pipe).write_all(&halt_request())
 }
 
-/// Exit code of a child that has ended, which stays to be reaped.
+/// Returns the exit code of a child that has exited, without reaping it.
 fn peek_exit_code(child: i32) -> Option<i32> {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     match waitid(Id::Pid(nix::unistd::Pid::from_raw(child)), flags) {
@@ -174,7 +177,7 @@ fn peek_exit_code(child: i32) -> Option<i32> {
     }
 }
 
-/// Why `lxc-start` ended: the first error in its log, which the others follow from.
+/// Returns the reason why `lxc-start` failed. This is the first error in its log, because later errors follow from it.
 fn failure_message(lxc: &Path) -> String {
     let log = fs::read_to_string(lxc.join("lxc.log")).unwrap_or_default();
     format!("lxc-start failed: {}", first_error(&log).unwrap_or("it did not say why"))
@@ -184,7 +187,8 @@ fn first_error(log: &str) -> Option<&str> {
     log.lines().find(|line| line.contains(" ERROR ")).and_then(|line| line.rsplit(" - ").next())
 }
 
-/// Why a program cannot be the first: the error it would meet, before anything is started. What may lie in a volume is not known yet.
+/// Checks that the container's program exists and is executable before anything is started. A program that may be in a volume is
+/// accepted, because volumes are not mounted yet.
 pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[MountRun]) -> Result<(), StartFailure> {
     let name = argv.first().map(String::as_str).unwrap_or_default();
     if name.is_empty() {

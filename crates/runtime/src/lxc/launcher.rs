@@ -1,8 +1,8 @@
-//! The keeper of a system container: `lxc-start` in the foreground, in a mount namespace that holds all the container needs.
+//! Starts a system container: prepares a private mount namespace and runs `lxc-start` in the foreground.
 //!
-//! With a user namespace the maker, which is root outside, prepares what root inside could not: layers whose owners are
-//! shifted, copies of mounts in a place that root inside may reach, and a `/sys` of the pod's network. The container joins the user
-//! namespace that owns its network namespace, if there is one, so that root inside can use raw sockets and a firewall.
+//! If the container has a user namespace, this process (root on the host) prepares what root in the container could not:
+//! ID-mapped layers, copies of the mounts in an accessible place, and a `/sys` for the pod's network. The container joins the
+//! user namespace that owns its network namespace, if there is one, so that its root can use raw sockets and a firewall.
 
 use super::{LXC_PATH, config, etc_files, init, require_tool};
 use crate::{
@@ -32,13 +32,14 @@ use std::{
     process::Command,
 };
 
-/// What LXC refuses of system calls, and lets through otherwise.
+/// LXC's default seccomp profile, which is a deny list.
 const SECCOMP: &str = "/usr/share/lxc/config/common.seccomp";
-/// LXC leaves the mapping of users to these where it finds them, and they insist on entries in `/etc/subuid`, which root does not
-/// need. So it must not find them.
+/// LXC uses these programs to write id mappings if it finds them. They require entries in `/etc/subuid`, which root does not
+/// need, so they are hidden from LXC.
 const IDMAP_HELPERS: [&str; 2] = ["/usr/bin/newuidmap", "/usr/bin/newgidmap"];
 
-/// In the shim's child: mounts the root, writes the configuration and becomes `lxc-start`. Returns only if that failed.
+/// Mounts the root file system, writes the configuration and executes `lxc-start`. This runs in the shim's child and returns only
+/// on failure.
 pub fn exec_lxc_start(setup: &ContainerSetup<'_>, streams: &Streams) -> StartFailure {
     let program = match require_tool("lxc-start") {
         Ok(program) => Sealed::new(&program),
@@ -53,11 +54,11 @@ pub fn exec_lxc_start(setup: &ContainerSetup<'_>, streams: &Streams) -> StartFai
     }
 }
 
-/// What the configuration refers to, where `lxc-start` finds it.
+/// The host paths that the LXC configuration refers to.
 struct MountSources {
     root: PathBuf,
     mounts: Vec<MountRun>,
-    /// A `/sys` to be shown instead of one of its own.
+    /// A prepared `/sys` to bind-mount instead of letting LXC mount one.
     sys: Option<PathBuf>,
 }
 
@@ -136,7 +137,7 @@ fn configure_command(command: &mut Command, setup: &ContainerSetup<'_>, config: 
     Ok(())
 }
 
-/// LXC's own list of refused system calls, with ours behind it.
+/// Writes the container's seccomp profile, which is LXC's deny list followed by Roost's rules. Returns its path.
 fn write_seccomp_profile(lxc: &Path) -> Result<PathBuf> {
     let shared = Path::new(SECCOMP);
     let text = fs::read_to_string(shared).map_err(|e| Error::io("read", shared, e))?;
@@ -145,7 +146,8 @@ fn write_seccomp_profile(lxc: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// Makes copies of what is to be read only, in our private mount namespace. LXC itself would leave writable what is mounted below.
+/// Replaces the source of each read-only mount by a recursively read-only copy in our private mount namespace. LXC itself would
+/// leave submounts writable.
 fn make_read_only(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     let change = MountChange { set: libc::MOUNT_ATTR_RDONLY, userns: None };
     for (number, mount) in mounts.iter_mut().enumerate().filter(|(_, mount)| mount.read_only) {
@@ -163,7 +165,7 @@ fn make_read_only(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Puts everything where root inside may reach it.
+/// Moves all mount sources to a staging area that root in the user namespace can access.
 fn stage(setup: &ContainerSetup<'_>, space: &OwnedFd, places: &mut MountSources) -> Result<()> {
     let own_sys = setup.paths().sysfs();
     create_private_dir(&own_sys)?;
@@ -180,8 +182,8 @@ fn stage(setup: &ContainerSetup<'_>, space: &OwnedFd, places: &mut MountSources)
     Ok(())
 }
 
-/// Mounts the `/sys` that shows the pod's network, in which every group inside may ping: a range that is not wholly the container's own
-/// would look to it like a range of nobody's.
+/// Mounts a sysfs for the pod's network namespace, and lets every group of the container use ping sockets. `ping_group_range`
+/// must lie wholly within the container's mapped ids, or the container would see it as unmapped.
 fn mount_sysfs(netns: &Path, at: &Path) -> Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     let groups = format!("{} {}", idmap::FIRST_HOST_ID, idmap::FIRST_HOST_ID + idmap::COUNT - 1);
@@ -192,7 +194,7 @@ fn mount_sysfs(netns: &Path, at: &Path) -> Result<()> {
     })
 }
 
-/// Does something in the pod's network, and comes back.
+/// Runs `work` in the pod's network namespace, then returns to the original one.
 fn in_network<T>(netns: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let own = Path::new("/proc/self/ns/net");
     let back = fs::File::open(own).map_err(|e| Error::io("open", own, e))?;
@@ -202,7 +204,7 @@ fn in_network<T>(netns: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
     done
 }
 
-/// In our own mount namespace only.
+/// Hides `newuidmap` and `newgidmap` from LXC, in our own mount namespace only.
 fn hide_helpers() -> Result<()> {
     for helper in IDMAP_HELPERS.iter().map(Path::new).filter(|helper| helper.exists()) {
         mount(Some("/dev/null"), helper, None::<&str>, MsFlags::MS_BIND, None::<&str>)
@@ -211,7 +213,8 @@ fn hide_helpers() -> Result<()> {
     Ok(())
 }
 
-/// Where the init will say that it is up (sd_notify(3)): a socket that has a name in the pod's network only.
+/// Creates the socket on which init reports readiness (sd_notify(3)). It is an abstract socket, visible only in the pod's network
+/// namespace.
 fn bind_notify_socket(netns: &Path, name: &str) -> Result<OwnedFd> {
     let failed = |errno| Error::call("make a socket for the init", errno);
     in_network(netns, || {
@@ -222,7 +225,8 @@ fn bind_notify_socket(netns: &Path, name: &str) -> Result<OwnedFd> {
     })
 }
 
-/// Makes the console: a terminal whose both ends the shim keeps, as long as the container lives. Gives its path.
+/// Creates the console pty and returns its path. Both ends and the readiness socket are sent to the shim, which keeps the pty
+/// open while the container runs.
 fn create_console(socket: &OwnedFd, ready: &OwnedFd) -> Result<PathBuf> {
     let pair = openpty(None, None).map_err(|e| Error::call("make the console", e))?;
     fd_passing::send(socket.as_fd(), b"t", &[pair.master.as_raw_fd(), pair.slave.as_raw_fd(), ready.as_raw_fd()])?;

@@ -1,5 +1,6 @@
-//! System containers: [`driver::Runtime`] on Debian's LXC tools. Thin: the shim keeps `lxc-start` in the foreground, as it
-//! keeps an application container's first program, so that output, ends and adoption are one mechanism for both kinds.
+//! System containers: implements [`driver::Runtime`] with Debian's LXC tools. The shim runs `lxc-start` in the foreground, like
+//! an application container's first process. Both kinds therefore share the handling of output, exits and adoption after an agent
+//! restart.
 
 mod attach;
 pub mod attach_helper;
@@ -26,7 +27,8 @@ pub struct Lxc {
 }
 
 impl Lxc {
-    /// Finds and watches what runs already. `changed` is called whenever a pod ends or is found ended.
+    /// Creates the runtime and watches the pods that are already running. `changed` is called whenever a pod exits or is found to
+    /// have exited.
     pub fn new(options: Options, changed: PodChanged) -> Result<Self> {
         Ok(Self { engine: Engine::new(options, ContainerKind::System, changed)? })
     }
@@ -97,10 +99,10 @@ impl Adjust for Lxc {
     }
 }
 
-/// LXC's directory of containers. It keeps nothing there of ours, but root inside must be able to enter it.
+/// The `lxcpath` passed to the LXC tools. LXC stores nothing there for Roost, but root in the container must be able to enter it.
 const LXC_PATH: &str = "/run";
 
-/// A program of LXC, where the distribution puts them.
+/// Finds an LXC program in the standard binary directories.
 fn find_tool(name: &str) -> Option<PathBuf> {
     ["/usr/bin", "/usr/local/bin"].iter().map(|directory| Path::new(directory).join(name)).find(|path| path.exists())
 }

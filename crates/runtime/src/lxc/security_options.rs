@@ -1,14 +1,16 @@
-//! What a whole system was told of rights and tuning, as lines of LXC's configuration. Pure.
+//! Renders a system container's capabilities, device rules and tuning options as LXC configuration lines. This module does no
+//! I/O.
 
 use super::fstab;
 use crate::cgroup::CgroupLayout;
 use api::spec::{ALL_CAPABILITIES, CAPABILITIES, Privileges, Tuning, capability_mask};
 
-/// What root of a whole system never has: kernel modules, clocks, raw devices, labels. LXC's own list, which it clears where users
-/// are mapped; but systemd takes what it still holds for a promise that it works.
+/// The capabilities that a system container lacks by default: MAC labels, setting the clock, kernel modules and raw I/O. This is
+/// LXC's own list. LXC clears it for containers with a user namespace, but systemd assumes that every capability it holds will
+/// work, so Roost drops them again.
 pub const DROPPED_BY_DEFAULT: &str = "mac_admin mac_override sys_time sys_module sys_rawio";
 
-/// Lines whose keys are made of what was asked for.
+/// Returns the configuration lines for ulimits, sysctls, the OOM score and the size of `/dev/shm`.
 pub fn tuning(tuning: &Tuning) -> Vec<(String, String)> {
     let number = |limit: Option<u64>| limit.map_or_else(|| "unlimited".to_owned(), |limit| limit.to_string());
     let limits = tuning.ulimits.iter();
@@ -20,13 +22,13 @@ pub fn tuning(tuning: &Tuning) -> Vec<(String, String)> {
     limits.chain(sysctls).chain(score).chain(shm).collect()
 }
 
-/// Devices that it may use beside those of every system.
+/// Returns the device cgroup rules that the container has in addition to LXC's defaults.
 pub fn devices(rights: &Privileges, layout: &CgroupLayout) -> Vec<(String, String)> {
     let kind = if matches!(layout, CgroupLayout::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
     rights.device_rules.iter().map(|rule| (format!("{kind}.devices.allow"), rule.to_string())).collect()
 }
 
-/// File systems in memory, by where they are mounted.
+/// Returns the target and the mount entry of each requested tmpfs.
 pub fn tmpfs(tuning: &Tuning) -> impl Iterator<Item = (&str, String)> {
     tuning.tmpfs.iter().map(|(target, options)| {
         let more = if options.is_empty() { String::new() } else { format!(",{options}") };
@@ -38,8 +40,8 @@ fn tmpfs_entry(target: &str, options: &str) -> (String, String) {
     ("lxc.mount.entry".to_owned(), fstab::line("tmpfs", target, "tmpfs", &format!("{options},create=dir")))
 }
 
-/// Capabilities that root inside does not have: those that no system has, less those asked for, and those to be dropped. An empty line
-/// clears what LXC's own files say.
+/// Returns the `lxc.cap.drop` lines: the default list, minus added capabilities, plus dropped ones. The first line is empty,
+/// which clears the list from LXC's included files.
 pub fn dropped_capabilities(rights: &Privileges) -> Vec<(&'static str, String)> {
     if rights.add.is_empty() && rights.drop.is_empty() {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! A container's root: an overlay of its image's layers and a writable layer of its own.
+//! A container's root file system: an overlay of the image's layers and the container's writable layer.
 
 pub mod mount_points;
 pub mod subpath;
@@ -22,27 +22,27 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Layers one image may have: the kernel's own limit for lower directories (`OVL_MAX_STACK`).
+/// Maximum number of layers in an image. This is the kernel's limit on lower directories (`OVL_MAX_STACK`).
 const LAYERS_MAX: usize = 500;
 
-/// What a root is made of.
+/// The parts of a container's root file system.
 pub struct Rootfs<'a> {
-    /// Lowest first.
+    /// The image's layer directories, lowest first.
     pub layers: &'a [PathBuf],
-    /// Where its directories lie.
     pub paths: &'a ContainerPaths,
-    /// Owners are shifted by this user namespace.
+    /// The user namespace with which the layers are ID-mapped, if any.
     pub userns: Option<BorrowedFd<'a>>,
 }
 
 impl Rootfs<'_> {
-    /// Mounts it on `target`. Changes the working directory of the calling thread, so that options stay short however
-    /// many layers there are.
+    /// Mounts the overlay on `target`. This changes the calling thread's working directory, because relative layer paths keep the
+    /// mount options short however many layers there are.
     pub fn mount(&self, target: &Path) -> Result<()> {
         self.mount_flagged(target, MsFlags::MS_NODEV)
     }
 
-    /// As [`Root::mount`], for a whole system, which brings and makes device nodes; which of them work, its cgroup says.
+    /// Like [`Rootfs::mount`], but without `nodev`. A system container ships and creates device nodes, and its cgroup decides
+    /// which of them work.
     pub fn mount_with_devices(&self, target: &Path) -> Result<()> {
         self.mount_flagged(target, MsFlags::empty())
     }
@@ -58,7 +58,7 @@ impl Rootfs<'_> {
         }
         let upper = self.paths.upper();
         if !upper.exists() {
-            // What is inside `/` is for everybody there.
+            // Every user in the container must be able to list `/`.
             let made = fs::create_dir(&upper).and_then(|()| fs::set_permissions(&upper, fs::Permissions::from_mode(0o755)));
             made.map_err(|e| Error::io("create", &upper, e))?;
         }
@@ -69,7 +69,7 @@ impl Rootfs<'_> {
         }
         let result = self.overlay(&names, target, flags);
         if self.userns.is_some() {
-            // The overlay holds copies of its own.
+            // The overlay keeps its own references to these mounts.
             for name in &names {
                 let _ = umount2(&short.join(name), MntFlags::MNT_DETACH);
             }
@@ -80,10 +80,10 @@ impl Rootfs<'_> {
     fn overlay(&self, names: &[String], target: &Path, flags: MsFlags) -> Result<()> {
         let short = &self.paths.layers();
         nix::unistd::chdir(short).map_err(|e| Error::io("enter", short, e))?;
-        // The uppermost comes first.
+        // overlayfs expects the top layer first.
         let lower = names.iter().rev().cloned().collect::<Vec<_>>().join(":");
         let (upper, work) = (self.paths.upper(), self.paths.work());
-        // Whatever the kernel's default: the writable layer is to be complete by itself, for it becomes a layer of images.
+        // Override the kernel's defaults: the writable layer must be self-contained, because it can become an image layer.
         let whole = "redirect_dir=off,metacopy=off";
         let options = format!("lowerdir={lower},upperdir={},workdir={},{whole}", upper.display(), work.display());
         let mounted = nix::mount::mount(Some("overlay"), target, Some("overlay"), flags, Some(options.as_str()));
@@ -92,7 +92,7 @@ impl Rootfs<'_> {
         back.map_err(|e| Error::io("enter", Path::new("/"), e))
     }
 
-    /// In a user namespace, root inside owns the top directory.
+    /// Makes the container's root user the owner of the upper and work directories, and so of `/`.
     fn chown_writable_layer(&self) -> Result<()> {
         let owner = if self.userns.is_some() { idmap::FIRST_HOST_ID } else { 0 };
         for directory in [self.paths.upper(), self.paths.work()] {
@@ -101,7 +101,7 @@ impl Rootfs<'_> {
         Ok(())
     }
 
-    /// A layer under a short name.
+    /// Makes a layer available at the short path `at`, as a symlink or an ID-mapped mount.
     fn link_layer(&self, layer: &Path, at: &Path) -> Result<()> {
         match self.userns {
             None => symlink(layer, at).map_err(|e| Error::io("link", at, e)),
@@ -113,7 +113,7 @@ impl Rootfs<'_> {
     }
 }
 
-/// Mounts `source` on `target` with owners shifted.
+/// Mounts `source` on `target`, ID-mapped with the given user namespace.
 fn mount_idmapped(source: &Path, target: &Path, userns: BorrowedFd<'_>) -> Result<()> {
     let mount = sys::clone_mount(source, false)?;
     let change = MountChange { set: 0, userns: Some(userns) };
@@ -121,29 +121,29 @@ fn mount_idmapped(source: &Path, target: &Path, userns: BorrowedFd<'_>) -> Resul
     sys::attach_mount(mount.as_fd(), target)
 }
 
-/// A place that root inside a user namespace may reach, in our private mount namespace only: our own directories are closed
-/// to everybody but root outside, and the mounts of the container are made from inside.
+/// A tmpfs in our private mount namespace that makes mount sources accessible to root in a user namespace. The container's mounts
+/// are made from inside that namespace, where Roost's own directories cannot be entered.
 pub struct StagingArea {
     copies: Vec<(OwnedFd, bool)>,
 }
 
-/// Directories every distribution has (Filesystem Hierarchy Standard 3.0), none of which the making of a container needs.
+/// Candidate mount points for the staging area. Every distribution has them (Filesystem Hierarchy Standard 3.0), and creating a
+/// container needs none of them.
 const STAGING_DIRS: [&str; 4] = ["/mnt", "/media", "/opt", "/srv"];
 
 impl StagingArea {
-    /// Nothing on it yet.
     pub const fn new() -> Self {
         Self { copies: Vec::new() }
     }
 
-    /// Takes a copy of a mount, or of a directory or file as one. Gives its number.
+    /// Adds a recursive bind mount of a directory or file. Returns its index.
     pub fn copy(&mut self, source: &Path) -> Result<usize> {
         self.copies.push((sys::clone_mount(source, true)?, source.is_dir()));
         Ok(self.copies.len() - 1)
     }
 
-    /// As [`Stage::copy`], with owners shifted where the file system can: root inside then owns what root owns outside. What is within the
-    /// container's own root has that behind it: newer kernels would shift it twice.
+    /// Like [`StagingArea::copy`], but ID-mapped if the file system supports it, so that root in the container owns the files of
+    /// the host's root. Paths within the container's root are already mapped, and newer kernels would map them twice.
     pub fn copy_idmapped(&mut self, source: &Path, root: &Path, userns: BorrowedFd<'_>) -> Result<usize> {
         if source.starts_with(root) {
             return self.copy(source);
@@ -158,7 +158,7 @@ impl StagingArea {
         }
     }
 
-    /// Puts everything up, in a place that hides nothing of `needed`. Gives the place of each by its number.
+    /// Mounts the staging area on a directory that does not hide `needed`, and attaches all copies. Returns their paths by index.
     pub fn set_up(self, needed: &Path) -> Result<Vec<PathBuf>> {
         let free = STAGING_DIRS.iter().map(Path::new).find(|stage| stage.is_dir() && !needed.starts_with(stage));
         let base = free
@@ -178,7 +178,7 @@ impl StagingArea {
     }
 }
 
-/// Makes a directory and those above it below `root`, following links as the container would.
+/// Creates a directory and its parents below `root`, resolving symlinks as the container would.
 pub fn create_dir_in_root(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Result<()> {
     let mut so_far = PathBuf::from("/");
     for part in path.components() {
@@ -187,7 +187,7 @@ pub fn create_dir_in_root(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Resu
         let name = sys::c_path(Path::new(name))?;
         // SAFETY: descriptor and name live through the call.
         if unsafe { libc::mkdirat(parent.as_raw_fd(), name.as_ptr(), 0o755) } == 0 {
-            // SAFETY: as above.
+            // SAFETY: descriptor and name live through the call.
             unsafe { libc::fchownat(parent.as_raw_fd(), name.as_ptr(), owner, owner, libc::AT_SYMLINK_NOFOLLOW) };
         }
         so_far.push(part);
@@ -197,15 +197,15 @@ pub fn create_dir_in_root(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Resu
         .map_err(|_| Error::text(format!("working directory {} is not a directory in the container", path.display())))
 }
 
-/// A mount namespace of our own, so that what we mount ends with the container's last process.
+/// Moves the caller into a new mount namespace, so that its mounts disappear with the container's last process.
 pub fn unshare_mounts() -> Result<()> {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).map_err(|e| Error::call("make a mount namespace", e))?;
     let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
     nix::mount::mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(|e| Error::call("make mounts private", e))
 }
 
-/// Lets go of the namespaces of all pods that are mounted beside this one's, in our mount namespace only: what makes a container reads
-/// its mounts many times, and copies them. That they cannot be let go of costs no more than that.
+/// Unmounts the directory of all pods' network namespaces, in our mount namespace only. Creating a container reads and copies the
+/// mount table many times, so this saves time. A failure only costs that time.
 pub fn unmount_netns_dir(netns: &Path) {
     if let Some(directory) = netns.parent() {
         let _ = nix::mount::umount2(directory, nix::mount::MntFlags::MNT_DETACH);
@@ -225,12 +225,12 @@ pub fn mounts_below(directory: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// The kernel writes blank, tab, line feed and backslash as octal numbers.
+/// Decodes the octal escapes that the kernel uses for space, tab, line feed and backslash in `mountinfo`.
 fn unescape(text: &str) -> String {
     text.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }
 
-/// Takes off every mount at or below `directory` in our mount namespace.
+/// Unmounts every mount at or below `directory` in our mount namespace.
 pub fn unmount_below(directory: &Path) -> Result<()> {
     for point in mounts_below(directory) {
         umount2(&point, MntFlags::MNT_DETACH).map_err(|e| Error::io("unmount", &point, e))?;

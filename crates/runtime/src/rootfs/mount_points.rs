@@ -1,4 +1,5 @@
-//! Places in a container's root that have to be there before it runs, whatever its image has: for data, and to mount things on.
+//! Creates and checks the paths that must exist in a container's root file system before it starts: data directories and mount
+//! points.
 
 use crate::{Error, Result, rootfs::create_dir_in_root, security::user::User, sys};
 use api::volume::anonymous::Slot;
@@ -14,9 +15,9 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Directories that the image declares to hold data: made where they are missing, for whoever the program runs as. Those that would be
-/// read-only with the root are to be mounted on themselves, which keeps them writable. What is in them belongs to the container's
-/// own layer: it goes with the container, and into images that are made of it. `first` is who root inside is outside.
+/// Creates the image's missing `VOLUME` directories, owned by the program's user. If the root is read-only, returns bind mounts
+/// of these directories onto themselves, which keep them writable. Their contents are in the container's writable layer, so they
+/// are removed with the container and included in images committed from it. `first` is the host id of the container's root.
 pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u32, user: &User) -> Result<Vec<MountRun>> {
     let mut own = Vec::new();
     for declared in &container.volumes {
@@ -29,7 +30,7 @@ pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u
         let Some(mount) = above else {
             let made = create_data_dir(root, &path, first, user)?;
             if let Some(made) = made.filter(|_| container.read_only) {
-                // Where it really is: a link of the image leads to places inside only.
+                // Use the resolved path. The image's symlinks resolve only within the root.
                 let place = format!("/proc/self/fd/{}", made.as_raw_fd());
                 let source = fs::read_link(&place).map_err(|e| Error::io("look up", &path, e))?;
                 own.push(MountRun { subpath: None, source, target: path.display().to_string(), read_only: false });
@@ -51,8 +52,8 @@ pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u
     Ok(own)
 }
 
-/// Gives an empty anonymous volume of a job's instance to the program's user, as a directory in the writable layer would be.
-/// A user namespace shifts the owners of a volume by its mount, so the ids on disk are those inside the container.
+/// Changes the owner of an empty anonymous volume of a job's instance to the program's user, as for a directory in the writable
+/// layer. With a user namespace the volume's mount is ID-mapped, so the ids on disk are those inside the container.
 fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
     let is_anonymous = source.file_name().and_then(|name| name.to_str()).and_then(Slot::from_volume_name).is_some();
     if is_anonymous && fs::read_dir(source).is_ok_and(|mut entries| entries.next().is_none()) {
@@ -62,10 +63,10 @@ fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
     Ok(())
 }
 
-/// What is the kernel's: an image can have no data there.
+/// The mount points of kernel file systems, where an image cannot have data directories.
 const KERNEL_DIRS: [&str; 3] = ["/proc", "/sys", "/dev"];
 
-/// None when something else is there.
+/// Opens a data directory, creating it if it is missing. Returns `None` if the path exists but is not a directory.
 fn create_data_dir(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) -> Result<Option<OwnedFd>> {
     let open = || sys::open_in_root(root, path, OFlag::O_PATH | OFlag::O_DIRECTORY);
     if let Ok(there) = open() {
@@ -81,8 +82,8 @@ fn create_data_dir(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) -
     Ok(Some(made))
 }
 
-/// Refuses an image in which places cannot be made that every container has, or that this one was asked to have: where a link leads to
-/// nothing, or something else is where the kernel's own directories belong.
+/// Rejects an image in which a required path cannot be created. That is the case if `/proc`, `/sys` or `/dev` is not a directory,
+/// or if `/etc`, the working directory or a tmpfs target lies behind a dangling symlink.
 pub fn check_required_paths(root: BorrowedFd<'_>, container: &ContainerRun) -> Result<()> {
     for place in KERNEL_DIRS.iter().map(Path::new) {
         let is_there = |flags| sys::open_in_root(root, place, OFlag::O_PATH | OFlag::O_NOFOLLOW | flags).is_ok();
@@ -104,8 +105,8 @@ pub fn check_required_paths(root: BorrowedFd<'_>, container: &ContainerRun) -> R
     Ok(())
 }
 
-/// Has mounts follow links of the image that lead to nothing, to where their places are then made: `/etc/localtime` in images without time
-/// zones. A mount in another one is left to the kernel.
+/// Changes each mount target that lies behind a dangling symlink to the link's destination, which is created later. An example is
+/// `/etc/localtime` in an image without time zone data. Targets inside another mount are left to the kernel.
 pub fn resolve_dangling_targets(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -> Result<()> {
     let led = |mount: &MountRun| {
         let target = Path::new(&mount.target);
@@ -121,14 +122,14 @@ pub fn resolve_dangling_targets(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -
     Ok(())
 }
 
-/// Does a place lie in what is mounted somewhere above it? Then the root does not say what is there.
+/// Whether the path lies inside one of the mounts. If so, the root file system does not show what is there.
 fn is_inside_mount(mounts: &[MountRun], path: &Path) -> bool {
     mounts.iter().any(|mount| path != Path::new(&mount.target) && path.starts_with(&mount.target))
 }
 
-/// Where a path leads in a root, whether it is there or not.
+/// Resolves the symlinks of a path within `root`, even if the destination does not exist.
 fn resolve_path(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
-    /// As many as the kernel follows (path_resolution(7)).
+    /// The kernel's limit on symlinks in one path (path_resolution(7)).
     const LINKS_MAX: usize = 40;
     let (mut at, mut links) = (PathBuf::from("/"), 0);
     let mut left: Vec<PathBuf> = vec![path.to_owned()];
@@ -143,7 +144,7 @@ fn resolve_path(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
             Component::Normal(name) => {
                 at.push(name);
                 let link = sys::open_in_root(root, &at, OFlag::O_PATH | OFlag::O_NOFOLLOW).ok();
-                // Of what is no link, or not there, nothing can be read.
+                // `readlinkat` fails if the path is missing or is not a symlink.
                 if let Some(to) = link.and_then(|link| readlinkat(&link, "").ok()) {
                     links += 1;
                     if links > LINKS_MAX {
@@ -158,12 +159,12 @@ fn resolve_path(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
     Ok(at)
 }
 
-/// The link on the way to a path that ends the way.
+/// Returns the first dangling symlink among the components of `path`.
 fn find_dangling_link(root: BorrowedFd<'_>, path: &Path) -> Option<PathBuf> {
     let mut at = PathBuf::from("/");
     for part in &base::rooted_dir::relative(path) {
         at.push(part);
-        // What is not there at all can be made.
+        // A component that does not exist at all can be created.
         sys::open_in_root(root, &at, OFlag::O_PATH | OFlag::O_NOFOLLOW).ok()?;
         if sys::open_in_root(root, &at, OFlag::O_PATH).is_err() {
             return Some(at);
@@ -172,8 +173,8 @@ fn find_dangling_link(root: BorrowedFd<'_>, path: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Refuses what the kernel does not do, a directory on a file or a file on a directory: as when a file of the server is gone, and a
-/// directory has been made in its place since. What lies in another mount is not seen here, and left to the kernel.
+/// Rejects a mount of a directory on a file or of a file on a directory, which the kernel does not allow. This happens when a
+/// host file was deleted and a directory has been created in its place. Targets inside another mount are left to the kernel.
 pub fn check_mount_types(root: BorrowedFd<'_>, mounts: &[MountRun]) -> Result<()> {
     for mount in mounts {
         let target = Path::new(&mount.target);
@@ -198,7 +199,7 @@ pub fn check_mount_types(root: BorrowedFd<'_>, mounts: &[MountRun]) -> Result<()
     Ok(())
 }
 
-/// What `lxc-start` mounts on, which it cannot make itself where the root is read-only.
+/// Creates the mount points for `lxc-start`, which cannot create them itself in a read-only root.
 pub fn create_mount_points(root: BorrowedFd<'_>, mounts: &[MountRun], owner: u32) -> Result<()> {
     KERNEL_DIRS.iter().try_for_each(|place| create_dir_in_root(root, Path::new(place), owner))?;
     for mount in mounts {
@@ -251,7 +252,7 @@ mod tests {
         let directory = sys::open_directory(&root).unwrap();
         let own = create_data_dirs(directory.as_fd(), &container(&declared, mounts), 0, &user(own)).unwrap();
         let places: Vec<_> = own.iter().map(|mount| (mount.source.clone(), mount.target.as_str())).collect();
-        // A link of the image does not lead to the server's own /run.
+        // The image's symlink does not resolve to the host's /run.
         assert_eq!(places, [(root.join("run/data"), "/link/data"), (root.join("away/from"), "/away/from")]);
         assert!(volume.join("below").is_dir() && !root.join("srv").exists() && !root.join("proc").exists());
     }
@@ -284,7 +285,7 @@ mod tests {
             (vec![mount(&folder, "/folder"), mount(&file, "/file"), mount(&folder, "/new")], true),
             (vec![mount(&folder, "/file")], false),
             (vec![mount(&file, "/folder")], false),
-            // What is in the other mount counts, not what it hides.
+            // A target inside another mount is not checked against the root file system that the mount hides.
             (vec![mount(&folder, "/"), mount(&folder, "/file")], true),
         ] {
             assert_eq!(check_mount_types(directory.as_fd(), &mounts).is_ok(), fits, "{mounts:?}");

@@ -1,5 +1,5 @@
-//! Mounts of a part of a volume. Containers write the volume, so the path is resolved inside it and mounted by its descriptor: no
-//! symbolic link leads out, even if it is swapped meanwhile.
+//! Mounts a subpath of a volume. Containers can write to the volume, so the path is resolved inside it and mounted by descriptor.
+//! A symlink therefore cannot escape the volume, even if it is swapped meanwhile.
 
 use crate::{Error, Result, paths::create_private_dir, record::write_file, sys};
 use driver::runtime::MountRun;
@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Mounts each such part below a directory, and makes that the source. The caller has a private mount namespace.
+/// Mounts each subpath below `directory` and makes that the mount's source. The caller must have a private mount namespace.
 pub fn pin(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     for (number, mount) in mounts.iter_mut().enumerate() {
         let Some(subpath) = mount.subpath.take() else { continue };
@@ -33,7 +33,7 @@ pub fn pin(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A missing directory is created with the owner of its parent.
+/// Opens a path inside the volume. A missing directory is created with the owner and mode of its parent.
 fn open(volume: &OwnedFd, path: &Path) -> nix::Result<OwnedFd> {
     if let (Some(above), Some(name)) = (path.parent(), path.file_name()) {
         let parent = open(volume, above)?;

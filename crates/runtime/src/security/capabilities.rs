@@ -1,30 +1,34 @@
-//! Linux capabilities a container's programs may hold.
+//! The Linux capabilities of a container's processes.
 
 use crate::{Error, Result, sys::procfs};
 use api::spec::CAPABILITIES;
 
-/// What root in a container keeps: docker's default set, fourteen of forty-one (moby, `oci/caps/defaults.go`), as a mask of their numbers:
-/// CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID, SETUID, SETPCAP, NET_BIND_SERVICE, NET_RAW, SYS_CHROOT, MKNOD, AUDIT_WRITE, SETFCAP.
-/// Making device nodes is in it for the sake of archives that hold pipes and sockets; devices themselves are refused by the
-/// system call filter, the device list and the mount option.
+/// The default capability mask of root in a container. It is Docker's default set, 14 of 41 (moby, `oci/caps/defaults.go`):
+/// CHOWN, DAC_OVERRIDE, FOWNER, FSETID, KILL, SETGID, SETUID, SETPCAP, NET_BIND_SERVICE, NET_RAW, SYS_CHROOT, MKNOD, AUDIT_WRITE,
+/// SETFCAP.
+///
+/// MKNOD is included so that archives with FIFOs and sockets can be unpacked. Device nodes are blocked by the seccomp filter, the
+/// device cgroup and the `nodev` mount option.
 pub const DEFAULT: u64 = 0xa804_25fb;
 
-/// Whether somebody with these may lower the score by which the kernel chooses whom to end (`CAP_SYS_RESOURCE`, capabilities(7)).
+/// Whether a process with these capabilities may lower `oom_score_adj`, which needs `CAP_SYS_RESOURCE` (capabilities(7)).
 pub fn can_lower_oom_score(held: u64) -> bool {
     const SYS_RESOURCE: u32 = 24;
     held >> SYS_RESOURCE & 1 == 1
 }
 
-/// Numbers above the last capability are refused by the kernel; sixty-four is as far as its interface goes.
+/// The highest capability number that fits in the kernel's 64-bit masks. The kernel rejects numbers above the last capability
+/// that it implements.
 const MAX_CAPABILITY: u32 = 63;
 
-/// Their names, as a runtime configuration has them.
+/// Returns the names of the capabilities in `mask`, as written in an OCI runtime configuration.
 pub fn names(mask: u64) -> Vec<String> {
     let held = CAPABILITIES.iter().enumerate().filter(|(number, _)| mask >> number & 1 == 1);
     held.map(|(_, name)| format!("CAP_{name}")).collect()
 }
 
-/// Those that the calling process holds itself, and so can give. A server that is a container, or a virtual machine of some kinds, lacks a few.
+/// Returns the effective capabilities of the calling process, which are the ones that it can grant. A server that is itself a
+/// container, or certain kinds of virtual machine, lacks a few.
 pub fn effective() -> Result<u64> {
     let held = procfs::status_field(std::process::id().cast_signed(), "CapEff:");
     let held = held.and_then(|mask| u64::from_str_radix(&mask, 16).ok());
@@ -50,10 +54,10 @@ struct Data {
 /// `_LINUX_CAPABILITY_VERSION_3` (linux/capability.h).
 const VERSION_3: u32 = 0x2008_0522;
 
-/// Takes every capability outside `mask` out of the bounding set: no later program can get it back.
+/// Drops every capability outside `mask` from the bounding set, so that no later program can regain it.
 pub fn set_bounding(mask: u64) -> Result<()> {
     for number in (0..=MAX_CAPABILITY).filter(|n| mask & (1 << n) == 0) {
-        // SAFETY: plain numbers.
+        // SAFETY: the call takes only integers.
         if unsafe { libc::prctl(libc::PR_CAPBSET_DROP, number, 0, 0, 0) } < 0 {
             let error = std::io::Error::last_os_error();
             if error.raw_os_error() == Some(libc::EINVAL) {
@@ -65,7 +69,7 @@ pub fn set_bounding(mask: u64) -> Result<()> {
     Ok(())
 }
 
-/// Holds exactly `mask`, with nothing inheritable or ambient.
+/// Sets the effective and permitted capabilities to exactly `mask`, with no inheritable or ambient ones.
 pub fn set_effective(mask: u64) -> Result<()> {
     let half = |shift: u32| {
         let bits = u32::try_from(mask >> shift & u64::from(u32::MAX)).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! What a container's programs are held to, and the step from root of the server to one of its users.
+//! The security restrictions on a container's processes, and the switch from the host's root to the container's user.
 
 use crate::{
     Error, Result,
@@ -7,22 +7,22 @@ use crate::{
 use api::spec::{ALL_CAPABILITIES, Privileges, capability_mask};
 use nix::unistd::{Gid, Uid};
 
-/// What they may do, whoever they are.
+/// The restrictions that apply to every process of a container, whichever user it runs as.
 #[derive(Clone, Copy, Debug)]
 pub struct Confinement {
-    /// Held by root inside, and the most that any other can get.
+    /// The capability mask of root in the container. It is also the bounding set for all other users.
     pub capabilities: u64,
-    /// System calls are filtered.
+    /// Whether the seccomp filter applies.
     pub filtered: bool,
-    /// They may make files of devices; which, their cgroup says.
+    /// Whether processes may create device nodes. The device cgroup decides which devices they can use.
     pub device_nodes: bool,
-    /// Programs may give their callers more rights than these have.
+    /// Whether `execve` may grant privileges, as with set-user-ID programs. If false, `no_new_privs` is set.
     pub new_privileges: bool,
 }
 
 impl Confinement {
-    /// Of a container with these rights, of whoever holds capabilities of their own. What is asked for by name must be among these; of all
-    /// there are, those that are there are given.
+    /// Computes the restrictions for a container with these rights. `own` is the runtime's own capability mask. A capability that
+    /// is requested by name must be in `own`, while `ALL` grants only those that are.
     pub fn from_rights(rights: &Privileges, own: u64) -> Result<Self> {
         let lacks = |name: &&String| capability_mask(name).is_some_and(|one| one != ALL_CAPABILITIES && one & !own != 0);
         if let Some(name) = rights.add.iter().find(lacks) {
@@ -36,18 +36,18 @@ impl Confinement {
         })
     }
 
-    /// Only root may put itself under a filter that its programs can rise above, and so before it becomes somebody else. Else the filter
-    /// comes last, when nothing else is left to do.
+    /// Whether the seccomp filter must be installed before switching user. Without `no_new_privs`, only root may install a
+    /// filter. In all other cases the filter is installed as the last step.
     pub const fn needs_early_filter(self) -> bool {
         self.filtered && self.new_privileges
     }
 
-    /// Puts the calling process, and all it will ever start, under the filter.
+    /// Installs the seccomp filter, if one applies, for the calling process and all its future descendants.
     pub fn install_filter(self) -> Result<()> {
         if self.filtered { seccomp::install(&mut seccomp::compile(self.capabilities, self.device_nodes)) } else { Ok(()) }
     }
 
-    /// Root becomes the container's user, with the container's capabilities.
+    /// Switches the calling process from root to the container's user, with the container's capabilities.
     pub fn become_user(self, user: &User) -> Result<()> {
         let groups: Vec<Gid> = user.groups.iter().copied().map(Gid::from_raw).collect();
         capabilities::set_bounding(self.capabilities)?;
@@ -58,7 +58,7 @@ impl Confinement {
         if user.uid == 0 {
             capabilities::set_effective(self.capabilities)?;
         }
-        // SAFETY: plain numbers.
+        // SAFETY: the call takes only integers.
         if !self.new_privileges && unsafe { libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) } < 0 {
             return Err(Error::errno("give up new privileges"));
         }

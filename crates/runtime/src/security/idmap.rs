@@ -1,4 +1,4 @@
-//! User namespaces: root inside is an unprivileged user outside.
+//! User namespaces, which map root in a container to an unprivileged user on the host.
 
 use crate::{Error, Result, sys};
 use nix::errno::Errno;
@@ -11,9 +11,9 @@ use std::{
     path::Path,
 };
 
-/// First user and group outside. The usual beginning of `/etc/subuid`.
+/// The host uid and gid of the container's root. This is the usual start of `/etc/subuid`.
 pub const FIRST_HOST_ID: u32 = api::spec::system::MAPPED_ID_FIRST;
-/// So many: every number a distribution's packages use.
+/// The number of mapped ids. It covers every id that a distribution's packages use.
 pub const COUNT: u32 = api::spec::system::MAPPED_ID_COUNT;
 
 /// Returns the user namespace that owns a network namespace, unless that is the server's own. The network driver creates such a pair
@@ -33,7 +33,7 @@ pub fn owner_of(netns: &Path) -> Result<Option<OwnedFd>> {
     Ok((!is_own).then(|| owner.into()))
 }
 
-/// A user namespace with our map, held by nothing but the descriptor: mounts take their shift from it.
+/// Creates a user namespace with Roost's id mapping, for use in ID-mapped mounts. Only the returned descriptor keeps it alive.
 pub fn create_namespace() -> Result<OwnedFd> {
     let (ready_reader, ready_writer) = sys::pipe()?;
     let (wait, hold) = sys::pipe()?;
@@ -42,7 +42,8 @@ pub fn create_namespace() -> Result<OwnedFd> {
         -1 => Err(Error::errno("fork")),
         0 => {
             drop((ready_reader, hold));
-            // SAFETY: plain calls in a process of one thread; `_exit` runs nothing of the parent's.
+            // SAFETY: these are plain system calls in a single-threaded process, and `_exit` runs none of the parent's
+            // destructors.
             unsafe {
                 let made = libc::unshare(libc::CLONE_NEWUSER) == 0;
                 let _ = nix::unistd::write(&ready_writer, &[u8::from(made)]);
@@ -55,14 +56,14 @@ pub fn create_namespace() -> Result<OwnedFd> {
             drop((ready_writer, wait));
             let space = write_maps(child, &ready_reader);
             drop(hold);
-            // SAFETY: our own child.
+            // SAFETY: the pid is our own child's, and the status pointer may be null.
             unsafe { libc::waitpid(child, std::ptr::null_mut(), 0) };
             space
         }
     }
 }
 
-/// Writes the maps of the child and opens its namespace.
+/// Writes the child's uid and gid maps and opens its user namespace.
 fn write_maps(child: i32, ready_pipe: &OwnedFd) -> Result<OwnedFd> {
     let mut byte = [0];
     if sys::read_some(ready_pipe, &mut byte).unwrap_or(0) != 1 || byte[0] != 1 {

@@ -1,9 +1,10 @@
-//! The programs that make containers, run so that no container can write to them or run them: our own binary, and LXC's.
+//! Runs the programs that create containers (the Roost binary and the LXC tools) so that no container can overwrite or execute
+//! them.
 //!
-//! Until a process that enters a container has become the container's program, `/proc/self/exe` leads to the server's file. A program
-//! that an image calls `/proc/self/exe`, or a script whose interpreter is that, would be run from it; and root inside could write to it
-//! once nobody runs it (CVE-2019-5736). So each is run from a mount of its own that is attached nowhere and is read-only; and as soon as a
-//! shim runs, nothing else can be run from its mount. No copy is made, and the time it takes cannot be measured beside a start.
+//! Until a process that enters a container calls `execve`, `/proc/self/exe` points to the host's binary. An image whose program
+//! or script interpreter is `/proc/self/exe` would run that binary, and root in the container could overwrite it once it is no
+//! longer running (CVE-2019-5736). Each program is therefore "sealed": it runs from its own detached, read-only mount. As soon as
+//! a shim runs, it also marks its mount `noexec`. This needs no copy of the binary and adds no measurable start time.
 
 use crate::{
     Error, Result,
@@ -20,23 +21,22 @@ use std::{
     process::{Child, Command},
 };
 
-/// Tells a shim that it is run from a mount of its own.
+/// The environment variable that is set for a shim that runs from a sealed mount.
 const SEALED: &str = "ROOST_SHIM_SEALED";
 
-/// A program of the server's as it is run. To be kept until it runs.
+/// A host program on a detached, read-only mount. This value must be kept until the program has started.
 pub struct Sealed {
     name: PathBuf,
-    /// None where the kernel cannot do this: then the program is run by its name.
+    /// The mount, or `None` if the kernel cannot create it. The program is then run by its path.
     mount: Option<OwnedFd>,
 }
 
 impl Sealed {
-    /// The program of this name.
     pub fn new(name: &Path) -> Self {
         Self { name: name.to_owned(), mount: seal(name).ok() }
     }
 
-    /// Ready for arguments.
+    /// Returns a command that runs the program, without arguments yet.
     pub fn command(&self) -> Command {
         let mut command = Command::new(self.mount.as_ref().map_or_else(|| self.name.clone(), fd_path));
         command.arg0(&self.name);
@@ -44,16 +44,16 @@ impl Sealed {
     }
 }
 
-/// Program and first arguments of a shim.
+/// The executable and leading arguments that start a shim.
 pub struct ShimProgram {
     name: PathBuf,
     leading_args: Vec<OsString>,
-    /// The file as it was when we began: another may take its name while we run. None where it cannot be sealed.
+    /// The executable as opened at start-up, because the file at its path may be replaced later. `None` if it cannot be sealed.
     file: Option<OwnedFd>,
 }
 
 impl ShimProgram {
-    /// From what is configured.
+    /// Opens the configured shim command, which is a program followed by arguments.
     pub fn new(configured: &[OsString]) -> Result<Self> {
         let (name, first) = configured.split_first().ok_or_else(|| Error::text("no program is configured as shim"))?;
         let tried = open_path(Path::new(name)).and_then(|file| seal(&fd_path(&file)).map(|_| file));
@@ -76,27 +76,27 @@ impl ShimProgram {
     }
 }
 
-/// A shim that has been started. To be kept until it has said something: its mount is its own to change as long as somebody holds it.
+/// A started shim process. Keep this value until the shim has sent its first message, because the shim can change its mount's
+/// flags only while a descriptor holds the mount.
 pub struct SpawnedShim {
-    /// The process.
     pub child: Child,
     _program: Sealed,
 }
 
-/// In a shim, before anything else: from now on nothing can be run from where it was run from.
+/// Marks the mount that this process was run from as `noexec`. A shim calls this before anything else.
 pub fn set_own_mount_noexec() -> Result<()> {
     if std::env::var_os(SEALED).is_none() {
         return Ok(());
     }
     let own = open_path(Path::new("/proc/self/exe"))?;
     match sys::change_mount(own.as_fd(), &MountChange { set: libc::MOUNT_ATTR_NOEXEC, userns: None }) {
-        // An agent that was killed in this very moment has let go of the mount. It stays read-only, and the pod is not to be lost.
+        // The agent was killed just now, which released the mount. The mount stays read-only, so the pod may still start.
         Err(Error::Call { cause, .. }) if cause.raw_os_error() == Some(libc::EINVAL) => Ok(()),
         other => other,
     }
 }
 
-/// Keeps hold of a file, to find it again without its name.
+/// Opens a file with `O_PATH`, so that it can be accessed later without its name.
 fn open_path(file: &Path) -> Result<OwnedFd> {
     let flags = libc::O_PATH | libc::O_CLOEXEC;
     let held = OpenOptions::new().read(true).custom_flags(flags).open(file).map_err(|e| Error::io("open", file, e))?;
@@ -107,7 +107,7 @@ fn fd_path(file: &OwnedFd) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
-/// A read-only mount of one file, attached nowhere.
+/// Creates a detached, read-only mount of one file.
 fn seal(program: &Path) -> Result<OwnedFd> {
     let mount = sys::clone_mount(program, false)?;
     sys::change_mount(mount.as_fd(), &MountChange { set: libc::MOUNT_ATTR_RDONLY, userns: None })?;

@@ -1,29 +1,26 @@
-//! Who a program runs as: `""`, `1000`, `www-data`, `1000:1000`, looked up in the container's own files.
+//! Resolves the user of a program (`""`, `1000`, `www-data`, `1000:1000`) in the container's `/etc/passwd` and `/etc/group`.
 
 use crate::{Error, Result, sys};
 use nix::fcntl::OFlag;
 use std::{fs::File, io::Read as _, os::fd::BorrowedFd, path::Path};
 
-/// Largest `/etc/passwd` or `/etc/group` that is read: an image is a stranger.
+/// Maximum number of bytes read from `/etc/passwd` or `/etc/group`, because images are untrusted.
 const DATABASE_MAX: u64 = 1 << 20;
 
-/// To the kernel this number means that user or group stay as they are (setresuid(2)): who asks for it would be root.
+/// The id that means "do not change" to setresuid(2). A container that requested it would keep running as root.
 const UNCHANGED: u32 = u32::MAX;
 
-/// Numbers a program runs under, as counted inside the container.
+/// The user and groups of a program. The ids are those inside the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// User.
     pub uid: u32,
-    /// Group.
     pub gid: u32,
-    /// Further groups.
+    /// The supplementary groups.
     pub groups: Vec<u32>,
-    /// Home directory.
     pub home: String,
 }
 
-/// Reads the container's user and group files through `root` and resolves `text` in them. `further` are groups beside those of the user.
+/// Resolves `text` in the user and group files below `root`. `extra_groups` are added to the user's supplementary groups.
 pub fn lookup(root: BorrowedFd<'_>, text: &str, extra_groups: &[String]) -> Result<User> {
     let group = read_database(root, "/etc/group");
     let mut user = resolve(text, &read_database(root, "/etc/passwd"), &group)?;
@@ -39,7 +36,7 @@ pub fn lookup(root: BorrowedFd<'_>, text: &str, extra_groups: &[String]) -> Resu
     }
 }
 
-/// A file of the container; empty when absent, as in images that hold one program only.
+/// Reads a user or group file of the container. Returns an empty string if it is missing, as in single-binary images.
 fn read_database(root: BorrowedFd<'_>, path: &str) -> String {
     let mut text = Vec::new();
     if let Ok(fd) = sys::open_in_root(root, Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
@@ -51,7 +48,7 @@ fn read_database(root: BorrowedFd<'_>, path: &str) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Resolves `user[:group]` in the text of `/etc/passwd` and `/etc/group`. Nothing given means root.
+/// Resolves `user[:group]` in the contents of `/etc/passwd` and `/etc/group`. An empty user means root.
 pub fn resolve(text: &str, passwd: &str, group: &str) -> Result<User> {
     let (user, wanted_group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
@@ -75,7 +72,7 @@ pub fn resolve(text: &str, passwd: &str, group: &str) -> Result<User> {
         Some(wanted) => group_number(wanted, group)?,
         None => default_gid,
     };
-    // As in docker: an explicit group means that group and no other.
+    // As in Docker, an explicit group disables the supplementary groups.
     let groups = if wanted_group.is_some() { Vec::new() } else { member_groups(name, gid, group) };
     Ok(User { uid, gid, groups, home: if home.is_empty() { "/".to_owned() } else { home } })
 }
@@ -92,7 +89,7 @@ fn group_number(wanted: &str, group: &str) -> Result<u32> {
         .ok_or_else(|| Error::text(format!("there is no group {wanted:?} in the container's /etc/group")))
 }
 
-/// Groups that list the user as a member, besides its own.
+/// Returns the groups that list the user as a member, except its primary group.
 fn member_groups(name: &str, own: u32, group: &str) -> Vec<u32> {
     let mut numbers: Vec<u32> = group
         .lines()

@@ -1,37 +1,38 @@
-//! What a container's program reads: a pipe that stays open while nobody is connected, or its terminal. Never waited for.
+//! A container's standard input: a pipe that stays open while no client is attached, or its terminal. Writes never block.
 
 use crate::{container::launch, sys};
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 
-/// The shim's end of it.
+/// The shim's end of a container's standard input.
 #[derive(Default)]
 pub struct Input {
     to: Option<OwnedFd>,
-    /// Taken from a client, and not by the program yet. While there is some, no client is read: that bounds it.
+    /// The bytes from a client that the program has not read yet. No console is read while this is non-empty, which bounds its
+    /// size.
     pending: Vec<u8>,
     terminal: bool,
-    /// Nothing follows what waits.
+    /// Whether to close the input once the pending bytes are written.
     closing: bool,
 }
 
 impl Input {
-    /// The write end of a pipe, or the controlling end of a terminal.
+    /// Wraps the write end of a pipe, or a pty master.
     pub fn new(to: OwnedFd, terminal: bool) -> Self {
         sys::set_nonblocking(&to);
         Self { to: Some(to), pending: Vec::new(), terminal, closing: false }
     }
 
-    /// What is sent reaches the program.
+    /// Whether input can still reach the program.
     pub const fn is_open(&self) -> bool {
         self.to.is_some() && !self.closing
     }
 
-    /// To be polled for room: there is something that waits for it.
+    /// Returns the descriptor to poll for writability, if input is pending.
     pub fn pending_fd(&self) -> Option<BorrowedFd<'_>> {
         self.to.as_ref().filter(|_| !self.pending.is_empty()).map(|fd| fd.as_fd())
     }
 
-    /// Gives the program these bytes, as soon as it takes them.
+    /// Queues bytes for the program, and writes as many as possible at once.
     pub fn send(&mut self, bytes: &[u8]) {
         if self.is_open() {
             self.pending.extend_from_slice(bytes);
@@ -39,7 +40,7 @@ impl Input {
         }
     }
 
-    /// The client's input has ended, and so the program's. A terminal stays open.
+    /// Closes the input after the pending bytes, because the client's input has ended. A terminal stays open.
     pub fn end(&mut self) {
         if !self.terminal {
             self.closing = true;
@@ -47,19 +48,19 @@ impl Input {
         }
     }
 
-    /// Nobody is there to read any more.
+    /// Closes the input and discards the pending bytes, because no reader is left.
     pub fn close(&mut self) {
         (self.to, self.pending) = (None, Vec::new());
     }
 
-    /// Writes what the program takes.
+    /// Writes as many pending bytes as possible without blocking.
     pub fn flush(&mut self) {
         while let Some(to) = self.to.as_ref().filter(|_| !self.pending.is_empty()) {
             match nix::unistd::write(to, &self.pending) {
                 Ok(written) => drop(self.pending.drain(..written)),
                 Err(nix::Error::EAGAIN) => return,
                 Err(nix::Error::EINTR) => {}
-                // It reads no more.
+                // The program has closed its input.
                 Err(_) => self.close(),
             }
         }
@@ -69,7 +70,7 @@ impl Input {
         }
     }
 
-    /// Tells the terminal how large its window is.
+    /// Sets the window size if the input is a terminal.
     pub fn resize(&self, columns: u16, rows: u16) {
         if let (Some(terminal), true) = (&self.to, self.terminal) {
             let _ = launch::resize(terminal.as_raw_fd(), columns, rows);

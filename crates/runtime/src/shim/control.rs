@@ -1,57 +1,58 @@
-//! What is said on a pod's socket: one request a line, one answer a line, both JSON.
+//! The protocol of a shim's control socket: each request and each response is one line of JSON.
 
 use crate::record::Running;
 use api::Name;
 use driver::runtime::LogPosition;
 use serde::{Deserialize, Serialize};
 
-/// Longest line.
+/// Maximum length of a request or response line.
 pub const LINE_MAX: usize = 4096;
 
-/// Asked of a shim.
+/// A request to a shim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// How is it?
+    /// Return the pod's state.
     Status,
     /// Signal every container's main process.
     Signal(i32),
     /// Signal one container's main process.
     SignalOne(Name, i32),
-    /// This container is healthy, and who waits for that may begin.
+    /// Mark this container as healthy, so that the containers that depend on it can start.
     Healthy(Name),
-    /// Ask all to stop; kill what is left after so many milliseconds.
+    /// Ask all containers to stop, and kill those that remain after this many milliseconds.
     Stop(u64),
-    /// From the answer on, this connection carries frames of [`api::stream`] from and to a container's program.
+    /// Attach to a container's program. After the response, the connection carries the frames of [`api::stream`] in both
+    /// directions.
     Console {
-        /// Which; the first when absent.
+        /// The container to attach to. The default is the first.
         container: Option<Name>,
-        /// It is the one that is awaited: all output there is waits for it, for a while.
+        /// Whether this is the foreground client, for which the shim holds back all output for a limited time.
         whole: bool,
     },
 }
 
-/// Answered by a shim.
+/// A shim's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
-    /// To a status request.
+    /// The state of the running pod.
     Running(Running),
-    /// Begun or done.
+    /// The request was carried out or has been started.
     Done,
     /// The console is open.
     Opened(ConsoleInfo),
-    /// No, because.
+    /// The request was rejected for this reason.
     Refused(String),
 }
 
-/// What a console leads to.
+/// The properties of a newly opened console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsoleInfo {
-    /// A terminal.
+    /// Whether the container has a terminal.
     pub terminal: bool,
-    /// A program that hears what is sent.
+    /// Whether the program's standard input is open.
     pub input: bool,
-    /// What the log holds; frames begin with the line that is not finished yet.
+    /// The current end of the log. The console's frames start with the line that is not finished yet.
     pub logged: LogPosition,
 }

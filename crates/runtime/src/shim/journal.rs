@@ -1,31 +1,32 @@
 //! Copies log lines to systemd's journal, in its native protocol: one datagram of fields for each entry.
 //!
-//! The socket is not connected, so a restart of journald needs no care. A journal that is away or stuck loses lines, and is told how many.
+//! The socket is not connected, so a restart of journald needs no handling. Lines are dropped while journald is down or stuck,
+//! and their number is logged afterwards.
 
 use crate::{Error, Result};
 use api::stream::LogLine;
 use std::{os::unix::net::UnixDatagram, path::Path, time::Duration};
 
 const SOCKET: &str = "/run/systemd/journal/socket";
-/// A busy journal is waited for this long. After that nothing waits until it takes an entry again.
+/// The timeout for sending to a busy journal. After a timeout, sends are non-blocking until the journal accepts an entry again.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// Priorities of syslog. Docker uses the first for standard error and the last for standard output.
+/// Syslog priorities. As in Docker, standard error uses `ERROR` and standard output uses `INFO`.
 const ERROR: &str = "3";
 const WARNING: &str = "4";
 const INFO: &str = "6";
 
-/// The journal as one container writes to it.
+/// The journal writer of one container.
 pub struct Journal {
     socket: UnixDatagram,
-    /// The fields of every entry, encoded.
+    /// The encoded fields that every entry has.
     common: Vec<u8>,
-    /// Of standard output and standard error: the id of the line that is being sent in parts, and how many were sent.
+    /// For standard output and standard error: the id of the line that is being sent in parts, and the number of parts sent.
     parts: [Option<(String, u64)>; 2],
     lost: u64,
 }
 
 impl Journal {
-    /// Works whether journald runs or not.
+    /// Creates the writer. This succeeds even if journald is not running.
     pub fn open(fields: &[(String, String)]) -> Result<Self> {
         let socket = UnixDatagram::unbound().and_then(|socket| socket.set_write_timeout(Some(SEND_TIMEOUT)).map(|()| socket));
         let socket = socket.map_err(|error| Error::io("open", Path::new(SOCKET), error))?;
@@ -45,7 +46,7 @@ impl Journal {
         }
     }
 
-    /// False: the journal still takes nothing.
+    /// Logs the number of dropped lines, if any. Returns false if the journal still accepts nothing.
     fn report_loss(&mut self) -> bool {
         if self.lost > 0 {
             let notice = self.entry(&format!("the journal missed {} lines, see: roost logs", self.lost), WARNING);
@@ -86,7 +87,7 @@ impl Journal {
     }
 }
 
-/// The form with a length, so that no value can forge another field.
+/// Appends a field in the length-prefixed form, so that no value can forge another field.
 fn field(entry: &mut Vec<u8>, name: &str, value: &str) {
     for part in [name.as_bytes(), b"\n", &(value.len() as u64).to_le_bytes(), value.as_bytes(), b"\n"] {
         entry.extend_from_slice(part);

@@ -1,4 +1,4 @@
-//! Log files: one JSON object a line, rotated by size.
+//! Container log files: one JSON object per line, rotated by size.
 
 use super::journal::Journal;
 use crate::{Error, Result};
@@ -11,12 +11,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Longer lines are written in parts.
+/// Maximum length of a log entry's text. Longer lines are written in parts.
 pub const LINE_BYTES: usize = 16 << 10;
-/// A line that is not finished is written as far as it is when so many milliseconds have gone by: a prompt, as a rule.
+/// The delay in milliseconds after which a partial line, usually a prompt, is written to the log.
 const PARTIAL_LINE_DELAY_MS: u64 = 300;
 
-/// The log of one container. Writing blocks, and so in the end does the container: nothing is kept in memory.
+/// The log of one container. Nothing is buffered in memory, so a slow disk eventually blocks the container's writes.
 pub struct Log {
     path: PathBuf,
     file: File,
@@ -26,7 +26,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens it, going on behind what is there. Also of one that keeps nothing there is a file, which says how far a reader has come.
+    /// Opens the log for appending. The file is created even if logging is off, because readers use it to track their position.
     pub fn open(path: PathBuf, config: &Logging) -> Result<Self> {
         let file = append(&path)?;
         let size = file.metadata().map_err(|e| Error::io("read", &path, e))?.len();
@@ -38,7 +38,7 @@ impl Log {
         Ok(Self { journal: (!fields.is_empty()).then(|| Journal::open(fields)).transpose()?, ..self })
     }
 
-    /// Writes encoded lines. What the disk does not take is lost, since a container must outlive a full disk.
+    /// Writes encoded lines. Lines that cannot be written are dropped, because a container must survive a full disk.
     pub fn write(&mut self, all: &[u8]) {
         let mut lines = all;
         while !lines.is_empty() && !self.config.off {
@@ -57,12 +57,12 @@ impl Log {
         }
         match self.file.write_all(lines) {
             Ok(()) => self.size += lines.len() as u64,
-            // Half a line would spoil the next one as well.
+            // Remove a partly written line, which would corrupt the next one too.
             Err(_) => drop(self.file.set_len(self.size)),
         }
     }
 
-    /// Where the next line goes.
+    /// Returns the position at which the next line will be written.
     pub fn position(&self) -> LogPosition {
         let known = self.file.metadata().map(|meta| LogPosition { inode: meta.ino(), offset: meta.len() });
         known.unwrap_or(LogPosition { inode: 0, offset: self.size })
@@ -82,7 +82,7 @@ impl Log {
     }
 }
 
-/// How many bytes of these lines, which are whole, one file takes: at least one line.
+/// Returns the length of the whole lines that fit in a file of `size` bytes. At least one line is included.
 fn fitting_length(lines: &[u8], size: u64) -> usize {
     let most = usize::try_from(size).unwrap_or(usize::MAX);
     if lines.len() <= most {
@@ -102,25 +102,25 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
     name.into()
 }
 
-/// Cuts a stream of bytes into lines. Holds at most one unfinished line, and of a long one its end.
+/// Splits a byte stream into log lines. It buffers at most one partial line, and only the tail of a long one.
 pub struct LineSplitter {
     partial: Vec<u8>,
-    /// So much of it is in the log.
+    /// The number of bytes of `partial` that are already in the log.
     logged: usize,
-    /// Parts of this line are in the log, and its end is not.
+    /// Whether parts of the current line are in the log without its end.
     open: bool,
-    /// Since when something of it is not in the log.
+    /// The time at which the oldest unlogged byte arrived.
     since: Option<Timestamp>,
     stderr: bool,
 }
 
 impl LineSplitter {
-    /// Of standard error, or of standard output.
+    /// Creates a splitter for standard error or standard output.
     pub const fn new(stderr: bool) -> Self {
         Self { partial: Vec::new(), logged: 0, open: false, since: None, stderr }
     }
 
-    /// Takes in bytes read at this time; appends finished lines, and parts of long ones, encoded, to `out`.
+    /// Adds bytes that were read at time `at`. Appends the encoded complete lines, and parts of long lines, to `out`.
     pub fn feed(&mut self, mut bytes: &[u8], at: Timestamp, out: &mut Vec<u8>) {
         while !bytes.is_empty() {
             let part = &bytes[..bytes.len().min(LINE_BYTES - self.partial.len())];
@@ -139,29 +139,29 @@ impl LineSplitter {
         }
     }
 
-    /// When what there is of an unfinished line is to be written.
+    /// Returns the time at which the buffered partial line must be written.
     pub fn due(&self) -> Option<Timestamp> {
         self.since.map(|since| Timestamp(since.0.saturating_add(PARTIAL_LINE_DELAY_MS)))
     }
 
-    /// Writes what there is of an unfinished line.
+    /// Writes the buffered part of the current line.
     pub fn write_unfinished(&mut self, at: Timestamp, out: &mut Vec<u8>) {
         self.logged = self.write_part(at, out);
     }
 
-    /// The line that is not finished yet; only what is not in the log of it.
+    /// Returns the current partial line. With `unlogged`, returns only the part that is not in the log yet.
     pub fn unfinished(&self, unlogged: bool) -> &[u8] {
         &self.partial[if unlogged { self.logged } else { 0 }..]
     }
 
-    /// The stream has ended: the unfinished line is a line.
+    /// Writes any partial line as a complete line at the end of the stream.
     pub fn finish(&mut self, at: Timestamp, out: &mut Vec<u8>) {
         if self.open || !self.partial.is_empty() {
             self.end(at, out);
         }
     }
 
-    /// Up to its last whole character. Gives how far that is.
+    /// Writes the partial line up to its last complete UTF-8 character. Returns that offset.
     fn write_part(&mut self, at: Timestamp, out: &mut Vec<u8>) -> usize {
         let whole = whole_characters(&self.partial);
         if whole > self.logged {
@@ -181,7 +181,7 @@ impl LineSplitter {
 
     fn write(&self, range: std::ops::Range<usize>, at: Timestamp, out: &mut Vec<u8>, partial: bool) {
         let text = &self.partial[range];
-        // A terminal ends lines with a carriage return as well; a console that leads to another terminal with two.
+        // Strip carriage returns. A terminal adds one to each line, and a console that is chained to another terminal adds two.
         let end = if partial { text.len() } else { text.iter().rposition(|b| *b != b'\r').map_or(0, |last| last + 1) };
         let message = String::from_utf8_lossy(&text[..end]).into_owned();
         let line = LogLine { at, stderr: self.stderr, message, partial };
@@ -191,7 +191,7 @@ impl LineSplitter {
     }
 }
 
-/// How many of these bytes there are without a character that is cut off at the end (RFC 3629).
+/// Returns the length of `bytes` without a truncated UTF-8 character at the end (RFC 3629).
 fn whole_characters(bytes: &[u8]) -> usize {
     let lead = bytes.iter().rposition(|byte| byte & 0b1100_0000 != 0b1000_0000).unwrap_or(0);
     let length = match bytes.get(lead) {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     proptest! {
-        /// However the bytes are cut on their way, the text comes out whole and in order.
+        /// The text is logged completely and in order, however the input is split into chunks.
         #[test]
         fn nothing_is_lost_or_doubled(lines in proptest::collection::vec("[a-z ]{0,40}", 0..20), cut in 1usize..50) {
             let text = lines.iter().map(|l| format!("{l}\n")).collect::<String>();

@@ -1,8 +1,9 @@
-//! The shim: parent of one pod's containers. One thread, no async runtime, a few hundred kilobytes of its own.
+//! The shim: the parent process of one pod's containers. It has one thread and no async runtime, and uses a few hundred kilobytes
+//! of private memory.
 //!
-//! `<program> shim <run directory of the pod>` reads its order there, puts itself outside its parent's session, starts the
-//! containers and says on standard output, in one line, whether they run. Then it waits: for output, for ends, for
-//! requests on the pod's socket. `<program> shim exec` is [`crate::exec_helper`].
+//! `<program> shim <run directory of the pod>` reads its task from that directory, starts a new session and starts the
+//! containers. It prints one line on standard output that reports whether they are running. Its event loop then handles container
+//! output, exits and requests on the pod's socket. `<program> shim exec` runs [`crate::exec_helper`].
 
 mod client;
 mod container_stdin;
@@ -38,14 +39,15 @@ use std::{
     process::ExitCode,
 };
 
-/// Entry of `roost shim …`, with the arguments behind `shim`.
+/// The entry point of `roost shim …`. `args` are the arguments after `shim`.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     ExitCode::from(exit_code(&args))
 }
 
-/// As [`main`], with the exit code as a number.
+/// Like [`main`], but returns the exit code as a number.
 pub fn exit_code(args: &[OsString]) -> u8 {
-    // Here, and not by whoever starts us: for that, the standard library would copy the whole agent before it becomes a shim.
+    // Change directory here and not in the parent. With `current_dir` set, the standard library would fork a copy of the whole
+    // agent to start the shim.
     let _ = nix::unistd::chdir("/");
     match args {
         [first, ..] if first == "exec" => crate::exec::helper::run(),
@@ -66,7 +68,7 @@ fn run(directory: &Path) -> u8 {
         Ok(None) => return report_failure(&StartFailure::setup(format!("{} holds no order for a shim", directory.display()))),
         Err(error) => return report_failure(&error.into()),
     };
-    // SAFETY: there is one thread.
+    // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => report_failure(&Error::errno("fork").into()),
         0 => u8::from(run_pod(&task).is_err()),
@@ -74,7 +76,7 @@ fn run(directory: &Path) -> u8 {
     }
 }
 
-/// The life of a shim, from birth to exit record.
+/// Runs the shim, from starting the pod until its exit record is written.
 fn run_pod(task: &ShimTask) -> Result<()> {
     let begun = detach().and_then(|signals| Ok((signals, Fence::start(task)?, listen(task)?)));
     let (signals, fence, listener) = match begun {
@@ -105,7 +107,6 @@ fn run_pod(task: &ShimTask) -> Result<()> {
     }
 }
 
-/// The time.
 fn now() -> Timestamp {
     Timestamp(base::env::now_millis())
 }
@@ -115,7 +116,7 @@ fn report_failure(failure: &StartFailure) -> u8 {
     1
 }
 
-/// The one line the agent waits for.
+/// Prints the start message that the agent is waiting for.
 fn report_start(started: &Started) {
     let mut text = serde_json::to_vec(started).unwrap_or_default();
     text.push(b'\n');
@@ -123,16 +124,17 @@ fn report_start(started: &Started) {
     let _ = out.write_all(&text).and_then(|()| out.flush());
 }
 
-/// Lets go of everything of the agent's: its session, its death, its signals. Orphans of the pod become our children.
+/// Detaches the shim from the agent: starts a new session and ignores termination signals. Also makes the shim the subreaper for
+/// the pod's orphans. Returns a signalfd for SIGCHLD.
 fn detach() -> Result<SignalFd> {
     nix::unistd::setsid().map_err(|e| Error::call("start a session", e))?;
-    // SAFETY: plain numbers.
+    // SAFETY: the call takes only integers.
     if unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1) } < 0 {
         return Err(Error::errno("become the reaper of the pod's processes"));
     }
     let ignore = SigAction::new(SigHandler::SigIgn, SaFlags::empty(), SigSet::empty());
     for signal in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM, Signal::SIGPIPE] {
-        // SAFETY: no handler runs.
+        // SAFETY: the signal is ignored, so no handler runs.
         unsafe { sigaction(signal, &ignore) }.map_err(|e| Error::call("ignore a signal", e))?;
     }
     let mut mask = SigSet::empty();
@@ -152,7 +154,7 @@ fn listen(task: &ShimTask) -> Result<UnixListener> {
     Ok(listener)
 }
 
-/// Standard streams lead nowhere from now on: whoever waits for their end goes on.
+/// Redirects the standard streams to `/dev/null`, so that a process that reads them sees end of file.
 fn close_stdio() -> Result<()> {
     let null = crate::container::create::open_null()?;
     let set = nix::unistd::dup2_stdin(&null).and_then(|()| nix::unistd::dup2_stdout(&null));

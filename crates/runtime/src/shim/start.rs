@@ -1,4 +1,4 @@
-//! Starting the containers of a pod, one after the other, and taking all back when one cannot be started.
+//! Starts the containers of a pod one after the other, and rolls back if one of them fails to start.
 
 use super::{container_stdin::Input, log::Log, now, start_order};
 use crate::{
@@ -26,65 +26,61 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Who is awaited has so long to come.
+/// The timeout for the foreground client to attach.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the making of one container may take before it is given up, in milliseconds.
+/// The timeout for creating one container, in milliseconds.
 const CREATE_TIMEOUT_MS: i32 = 60_000;
-/// Longest message of the process that makes a container.
+/// Maximum size of the result message from the process that creates a container.
 const MESSAGE_MAX: usize = 16 << 10;
 
-/// The containers of a pod, running.
+/// The started containers of a pod.
 pub struct Pod {
-    /// When the first began.
+    /// The time at which the pod started.
     pub started: Timestamp,
-    /// As they were started.
+    /// The containers, in the order in which they were started.
     pub containers: Vec<Container>,
 }
 
-/// One container.
+/// The shim's state for one started container.
 pub struct Container {
-    /// Its name in the pod.
     pub name: Name,
-    /// When it was started.
     pub started: Timestamp,
-    /// It has been healthy, as far as anybody has said so.
+    /// Whether the agent has reported the container as healthy.
     pub healthy: bool,
-    /// Our child, whose end is the container's.
+    /// The pid of the shim's child. The container has exited when this process exits.
     pub child: i32,
-    /// Main process: the child itself, or the first process of a system container.
+    /// The pid of the main process: the child itself, or the init of a system container.
     pub main: i32,
-    /// How it ended.
+    /// The exit code, once the container has exited.
     pub exit_code: Option<i32>,
-    /// The signal it was killed by, or in place of, since the kernel kept that from it.
+    /// The signal for which the shim killed the container. It is SIGKILL, or a fatal signal that the kernel would not deliver to
+    /// pid 1.
     pub fatal_signal: Option<i32>,
-    /// It was killed, and not by us: by the kernel, as a rule.
+    /// Whether SIGKILL came from outside the shim, usually from the OOM killer.
     pub killed_externally: bool,
-    /// Asks it to stop.
+    /// The signal that asks the container to stop.
     pub stop_signal: i32,
-    /// It was asked to stop and did not hear it: a system that is just booting.
+    /// Whether the container could not receive the last stop request, as when a system container is still booting.
     pub stop_undelivered: bool,
-    /// Path of its cgroup.
+    /// The path of the container's cgroup.
     pub cgroup: String,
-    /// Where its output is kept.
     pub log: Log,
-    /// Where its output comes from: descriptor, and whether it is standard error.
+    /// The output descriptors, each with a flag for whether it is standard error.
     pub outputs: Vec<(OwnedFd, bool)>,
-    /// Where its input goes.
     pub input: Input,
-    /// It has a terminal: input and output are two directions of it.
+    /// Whether the container has a terminal, which carries both input and output.
     pub terminal: bool,
-    /// Until when its output is kept for who is awaited.
+    /// The deadline until which output is held back for the foreground client to attach.
     pub attach_deadline: Option<Instant>,
-    /// Application or system.
     pub kind: ContainerKind,
-    /// The container's end of its console, held open while a system that reboots has it closed.
+    /// The slave of a system container's console. The shim holds it open because the system closes it while rebooting.
     pub console: Option<OwnedFd>,
-    /// Where it says that it is up, while that is waited for.
+    /// The socket on which init reports readiness, while the shim is waiting for that.
     pub ready: Option<OwnedFd>,
 }
 
 impl Container {
-    /// Its main process now, if there is one: a system that reboots has another each time.
+    /// Returns the pid of the current main process, if any. A system container gets a new one at each reboot.
     pub fn main(&self) -> Option<i32> {
         match self.kind {
             ContainerKind::System if self.main != self.child => lxc::init::find_init(self.child),
@@ -92,18 +88,20 @@ impl Container {
         }
     }
 
-    /// Sends its program a signal, which does to it what it would do to any program, although it is the first of a container.
+    /// Sends a signal to the container's program. If the kernel would discard a fatal signal because the program is pid 1, sends
+    /// SIGKILL instead, so that the effect is the same as for any other process.
     pub fn send_signal(&mut self, signal: i32) {
         let Some(main) = self.main().filter(|_| self.exit_code.is_none()) else { return };
         let spared = self.kind == ContainerKind::App && procfs::is_immune_as_init(main, signal);
         if spared || signal == libc::SIGKILL {
             self.fatal_signal = Some(signal);
         }
-        // SAFETY: plain numbers; the process is our child, or watched by it, so the number is still its own.
+        // SAFETY: the call takes only integers. The process is our child or is supervised by it, so its pid has not been reused.
         unsafe { libc::kill(main, if spared { libc::SIGKILL } else { signal }) };
     }
 
-    /// Its exit code: our child's, or that of the signal it was killed in place of.
+    /// Records and returns the exit code for a wait status. If SIGKILL replaced another signal, the code is that of the original
+    /// signal.
     pub fn record_exit(&mut self, status: i32) -> i32 {
         self.killed_externally =
             libc::WIFSIGNALED(status) && libc::WTERMSIG(status) == libc::SIGKILL && self.fatal_signal.is_none();
@@ -116,11 +114,11 @@ impl Container {
     }
 }
 
-/// Exit code of what was killed.
+/// The exit code of a process that was killed by SIGKILL.
 pub const KILLED: i32 = 128 + libc::SIGKILL;
 
 impl Pod {
-    /// As others are told.
+    /// Returns the pod's state in the form that is reported to the agent.
     pub fn running(&self, task: &ShimTask) -> Running {
         let report = |one: &ContainerRun| {
             let begun = self.find(&one.name);
@@ -134,12 +132,12 @@ impl Pod {
         Running { started: self.started, containers: task.pod.containers.iter().map(report).collect() }
     }
 
-    /// Where a container stands that has not begun.
+    /// Returns the position in the start order of a container that has not started.
     fn turn(&self, task: &ShimTask, one: &ContainerRun) -> StartState {
         self.unmet_dependency(task, one).map_or(StartState::Next, StartState::After)
     }
 
-    /// What a container still waits for.
+    /// Returns the first unmet dependency of a container.
     pub fn unmet_dependency(&self, task: &ShimTask, one: &ContainerRun) -> Option<StartDependency> {
         start_order::unmet_dependency(&task.pod.containers, one, |after| {
             self.find(&after.name).is_some_and(|other| match after.is {
@@ -150,15 +148,15 @@ impl Pod {
         })
     }
 
-    /// The container of that name, if it has begun.
+    /// Returns the container with this name, if it has started.
     pub fn find(&self, name: &Name) -> Option<&Container> {
         self.containers.iter().find(|container| container.name == *name)
     }
 
-    /// Starts whoever need not wait any more.
+    /// Starts all containers whose dependencies are met.
     pub fn start_pending(&mut self, task: &ShimTask, listener: BorrowedFd<'_>) -> Result<(), StartFailure> {
         while let Some(index) = self.next_to_start(task) {
-            // Whose namespaces it shares: those of who has ended are gone, unless others are in them.
+            // Join the namespaces of a running container, because they cannot be reached through one that has exited.
             let leader = self.containers.iter().find(|container| container.exit_code.is_none()).map(|container| container.main);
             let container = start_container(&ContainerSetup { task, index, leader }, listener).map_err(|refusal| {
                 let name = &task.pod.containers[index].name;
@@ -169,21 +167,22 @@ impl Pod {
         Ok(())
     }
 
-    /// The first whose turn has come, by place in the pod.
+    /// Returns the index of the first container that has not started and whose dependencies are met.
     fn next_to_start(&self, task: &ShimTask) -> Option<usize> {
         let mut all = task.pod.containers.iter();
         all.position(|one| self.find(&one.name).is_none() && self.unmet_dependency(task, one).is_none())
     }
 }
 
-/// What the process that makes a container says. Nothing, if it became the container's keeper.
+/// The result from the process that creates a container. That process sends nothing if it has executed `lxc-start`.
 #[derive(Serialize, Deserialize)]
 enum CreateResult {
     Process(i32),
     Refused(StartFailure),
 }
 
-/// Starts all containers that wait for nothing, or none. `listener` is the shim's socket, which is nobody else's.
+/// Starts all containers that have no unmet dependencies, and rolls back if one fails. `listener` is the shim's socket, which
+/// child processes must close.
 pub fn start_pod(task: &ShimTask, listener: BorrowedFd<'_>) -> Result<Pod, StartFailure> {
     let mut pod = Pod { started: now(), containers: Vec::new() };
     create_private_dir(&task.paths.log)?;
@@ -192,7 +191,7 @@ pub fn start_pod(task: &ShimTask, listener: BorrowedFd<'_>) -> Result<Pod, Start
     if pod.containers.is_empty() { Err(StartFailure::setup("a pod needs at least one container")) } else { Ok(pod) }
 }
 
-/// Kills and removes what was started of the pod.
+/// Kills the containers that were already started, and removes the pod's cgroups.
 fn roll_back(task: &ShimTask) {
     let path = format!("{}/{}", task.cgroup_parent, task.pod.id);
     if let Ok(layout) = CgroupLayout::detect() {
@@ -209,7 +208,8 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
     let (streams, ends) = create_streams(container)?;
     let (child, main) = fork_and_create(setup, streams, listener)?;
     if container.kind == ContainerKind::System {
-        // LXC makes its cgroups itself, and fails where a disk is not there without saying so.
+        // LXC creates the cgroups itself, but gives no reason when it fails on a missing disk. So the I/O limits are applied
+        // here.
         block_io::apply(&CgroupLayout::detect()?, &setup.cgroup(), &container.limits.disks)?;
     }
     let terminal = ends.terminal_socket.is_some();
@@ -244,14 +244,14 @@ fn start_container(setup: &ContainerSetup<'_>, listener: BorrowedFd<'_>) -> Resu
     })
 }
 
-/// Our ends of the container's streams: pipes, or a socket through which its terminal will come.
+/// The shim's ends of a container's streams: pipes, or a socket on which the pty master will arrive.
 struct ShimStreams {
     outputs: Vec<(OwnedFd, bool)>,
     input: Input,
     terminal_socket: Option<UnixStream>,
 }
 
-/// Both ends of the container's streams. An init has a console, which is a terminal.
+/// Creates both ends of a container's streams. A system container that runs an init gets a console, which is a terminal.
 fn create_streams(container: &ContainerRun) -> Result<(Streams, ShimStreams)> {
     let app = container.kind == ContainerKind::App;
     let terminal = if app { container.terminal } else { is_init(&container.argv) };
@@ -272,7 +272,8 @@ fn create_streams(container: &ContainerRun) -> Result<(Streams, ShimStreams)> {
     Ok((streams, ShimStreams { outputs: vec![(output, false), (error, true)], input, terminal_socket: None }))
 }
 
-/// Our end of a terminal; of a system's console also the container's, which is to be held, and the socket on which it says that it is up.
+/// Receives the pty master. For a system container's console it also receives the slave, which must be held open, and the
+/// readiness socket.
 fn receive_terminal(socket: &UnixStream) -> Result<(OwnedFd, Option<OwnedFd>, Option<OwnedFd>)> {
     if !sys::wait_readable(socket.as_fd(), CREATE_TIMEOUT_MS)? {
         return Err(Error::text("the container's terminal did not come in time"));
@@ -282,11 +283,11 @@ fn receive_terminal(socket: &UnixStream) -> Result<(OwnedFd, Option<OwnedFd>, Op
     Ok((ours, all.next(), all.next()))
 }
 
-/// Makes the container in a process of its own. Gives our child and the container's main process.
+/// Creates the container in a forked process. Returns the pids of the shim's child and of the container's main process.
 fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: BorrowedFd<'_>) -> Result<(i32, i32), StartFailure> {
     let (result_reader, result_writer) = sys::pipe()?;
     let shim = nix::unistd::getpid();
-    // SAFETY: there is one thread.
+    // SAFETY: the process has only one thread, so forking is safe.
     match unsafe { libc::fork() } {
         -1 => Err(Error::errno("fork").into()),
         0 => {
@@ -298,7 +299,7 @@ fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: Borro
             };
             let text = serde_json::to_vec(&made).unwrap_or_default();
             let _ = std::fs::File::from(result_writer).write_all(&text);
-            // SAFETY: ends without running the shim's destructors twice.
+            // SAFETY: `_exit` avoids running the shim's destructors a second time.
             unsafe { libc::_exit(0) }
         }
         maker => {
@@ -319,11 +320,11 @@ fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: Borro
     }
 }
 
-/// In the shim's child: ends with the shim, however that ends, and keeps neither its socket nor its standard output, nor does what it
-/// starts. Whoever is answered there takes the pod for one that is looked after, and who waits for its first word waits until all have
-/// let go of it.
+/// Makes a forked child die with the shim, and closes its copies of the shim's socket and standard output. If it or its
+/// descendants kept the socket, the agent would take a dead shim for a live one. If they kept standard output, the agent would go
+/// on waiting for the start message.
 fn tie_to_shim(shim: nix::unistd::Pid, listener: BorrowedFd<'_>) {
-    // SAFETY: plain numbers; the descriptor is this process's own copy, which nobody uses here.
+    // SAFETY: the calls take only integers. The descriptor is this process's own copy, and is not used again.
     unsafe {
         libc::close(listener.as_raw_fd());
         if let Ok(null) = open_null() {
@@ -332,13 +333,14 @@ fn tie_to_shim(shim: nix::unistd::Pid, listener: BorrowedFd<'_>) {
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
     }
     if nix::unistd::getppid() != shim {
-        // It has ended already.
-        // SAFETY: ends without running the shim's destructors twice.
+        // The shim has already died.
+        // SAFETY: `_exit` avoids running the shim's destructors a second time.
         unsafe { libc::_exit(1) }
     }
 }
 
-/// What the maker says; nothing when the pipe just closes, or when the maker is dead and only a container it has begun keeps it open.
+/// Reads the result from the process that creates the container. Returns `None` if the pipe closes without data, or if that
+/// process has died and only the new container holds the pipe open.
 fn read_result(answer: &OwnedFd, maker: i32) -> Result<Option<CreateResult>, StartFailure> {
     let ended = sys::pidfd(maker)?;
     let [readable, died] = sys::wait_for_any_within([answer.as_fd(), ended.as_fd()], CREATE_TIMEOUT_MS)?;
@@ -359,6 +361,6 @@ fn read_result(answer: &OwnedFd, maker: i32) -> Result<Option<CreateResult>, Sta
 }
 
 fn reap(child: i32) -> Result<()> {
-    // SAFETY: our own child.
+    // SAFETY: the pid is our own child's, and the status pointer may be null.
     if unsafe { libc::waitpid(child, std::ptr::null_mut(), 0) } < 0 { Err(Error::errno("wait")) } else { Ok(()) }
 }

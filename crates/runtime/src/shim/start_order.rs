@@ -1,4 +1,4 @@
-//! Whose turn it is: the containers of a pod begin in an order. Pure.
+//! The start order of a pod's containers. This module does no I/O.
 
 use api::{
     Name,
@@ -6,7 +6,7 @@ use api::{
 };
 use driver::runtime::ContainerRun;
 
-/// What a container still waits for: init containers before it, then what it says itself.
+/// Returns the first unmet dependency of a container. Earlier init containers are checked first, then its own `after` list.
 pub fn unmet_dependency(
     all: &[ContainerRun],
     one: &ContainerRun,
@@ -17,7 +17,7 @@ pub fn unmet_dependency(
     init.chain(one.after.iter().cloned()).find(|after| !is_met(after))
 }
 
-/// Whether the pod goes on when this container has ended well, since others wait for that.
+/// Whether the pod continues after this container exits successfully, because other containers wait for its completion.
 pub fn runs_to_completion(all: &[ContainerRun], name: &Name) -> bool {
     all.iter()
         .any(|one| one.init_container && one.name == *name || one.after.iter().any(|after| after.awaits_completion_of(name)))
@@ -35,7 +35,7 @@ mod tests {
         serde_json::from_value(text).unwrap()
     }
 
-    /// Who waits for whom, when so much is true.
+    /// Returns `container: dependency` for each container that still waits when the conditions in `met` hold.
     fn waiting(all: &[ContainerRun], met: &[&str]) -> Vec<String> {
         let is_met = |after: &StartDependency| met.contains(&after.reason("it").as_str());
         let of = |one: &ContainerRun| Some(format!("{}: {}", one.name, unmet_dependency(all, one, is_met)?.name));

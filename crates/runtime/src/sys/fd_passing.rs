@@ -1,4 +1,4 @@
-//! Handing file descriptors to another process over a socket.
+//! Passes file descriptors to another process over a Unix socket (`SCM_RIGHTS`).
 
 use crate::{Error, Result};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
@@ -11,9 +11,9 @@ use std::{
     },
 };
 
-/// Descriptors that travel in one message at most.
+/// Maximum number of descriptors in one message.
 pub const MAX: usize = 3;
-/// Longest value that travels with them.
+/// Maximum size of a JSON value, in bytes.
 const VALUE_MAX: u32 = 8 << 20;
 
 /// Sends bytes (at least one) with descriptors.
@@ -43,14 +43,14 @@ pub fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Result<(usize, Vec<
     let mut all = Vec::new();
     for control in message.cmsgs().map_err(|e| Error::call("receive descriptors", e))? {
         if let ControlMessageOwned::ScmRights(descriptors) = control {
-            // SAFETY: the kernel has just made these for us.
+            // SAFETY: the kernel has just created these descriptors, so nothing else owns them.
             all.extend(descriptors.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
         }
     }
     Ok((message.bytes, all))
 }
 
-/// Sends a value as JSON, with its length in front and descriptors.
+/// Sends a value as length-prefixed JSON, together with descriptors.
 pub fn send_value<T: Serialize>(socket: BorrowedFd<'_>, value: &T, descriptors: &[RawFd]) -> Result<()> {
     let text = serde_json::to_vec(value).map_err(|e| Error::text(e.to_string()))?;
     let length = u32::try_from(text.len()).ok().filter(|length| *length <= VALUE_MAX);
@@ -59,7 +59,7 @@ pub fn send_value<T: Serialize>(socket: BorrowedFd<'_>, value: &T, descriptors: 
     send(socket, &text, &[])
 }
 
-/// Receives what [`send_value`] sent, and not a byte more. None: the other side is gone, or speaks of something else.
+/// Receives exactly one value from [`send_value`]. Returns `None` if the peer has closed the socket or sent invalid data.
 pub fn receive_value<T: DeserializeOwned>(mut socket: &UnixStream) -> Result<Option<(T, Vec<OwnedFd>)>> {
     let mut length = [0; 4];
     let (got, descriptors) = receive(socket.as_fd(), &mut length)?;

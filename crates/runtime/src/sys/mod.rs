@@ -1,4 +1,4 @@
-//! System calls that the libraries at hand do not wrap, each as one small function.
+//! Thin wrappers for system calls that the dependencies do not provide.
 
 pub mod fd_passing;
 pub mod procfs;
@@ -14,22 +14,22 @@ use std::{
     path::Path,
 };
 
-/// A path as the kernel wants it.
+/// Converts a path to a C string.
 pub fn c_path(path: &Path) -> Result<CString> {
     CString::new(path.as_os_str().as_bytes()).map_err(|_| Error::text(format!("{path:?} contains a zero byte")))
 }
 
-/// Turns the result of a raw call into a number or the error.
+/// Converts the return value of a raw system call into a `Result`.
 fn check(what: &'static str, result: libc::c_long) -> Result<i32> {
     if result < 0 { Err(Error::errno(what)) } else { Ok(i32::try_from(result).unwrap_or(i32::MAX)) }
 }
 
 fn check_fd(what: &'static str, result: libc::c_long) -> Result<OwnedFd> {
-    // SAFETY: the kernel has just made this descriptor for us.
+    // SAFETY: the kernel has just created this descriptor, so nothing else owns it.
     check(what, result).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Opens below `root` as if `root` were `/`: no link leads out.
+/// Opens a path as if `root` were `/`, so that no symlink can escape.
 pub fn open_in_root(root: BorrowedFd<'_>, path: &Path, flags: OFlag) -> Result<OwnedFd> {
     base::rooted_dir::open_in(root, path, flags).map_err(|errno| Error::io("open in the container", path, errno))
 }
@@ -42,19 +42,19 @@ pub fn open_directory(path: &Path) -> Result<OwnedFd> {
     if fd < 0 {
         return Err(Error::io("open", path, std::io::Error::last_os_error()));
     }
-    // SAFETY: the kernel has just made this descriptor for us.
+    // SAFETY: the kernel has just created this descriptor, so nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// A descriptor of a process that stays its own even when the number is used again.
+/// Opens a pidfd, which keeps referring to the same process even if its pid is reused.
 pub fn pidfd(pid: i32) -> Result<OwnedFd> {
-    // SAFETY: plain numbers.
+    // SAFETY: the call takes only integers.
     check_fd("open the process", unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })
 }
 
-/// Sends a signal through such a descriptor.
+/// Sends a signal through a pidfd.
 pub fn pidfd_signal(process: BorrowedFd<'_>, signal: i32) -> Result<()> {
-    // SAFETY: no information structure is passed.
+    // SAFETY: the `siginfo` pointer may be null.
     let result = unsafe {
         libc::syscall(libc::SYS_pidfd_send_signal, process.as_raw_fd(), signal, std::ptr::null::<libc::siginfo_t>(), 0)
     };
@@ -63,18 +63,18 @@ pub fn pidfd_signal(process: BorrowedFd<'_>, signal: i32) -> Result<()> {
 
 /// Joins namespaces of a process.
 pub fn join_namespaces(process: BorrowedFd<'_>, kinds: i32) -> Result<()> {
-    // SAFETY: plain numbers.
+    // SAFETY: the call takes only integers.
     check("join the container's namespaces", unsafe { libc::setns(process.as_raw_fd(), kinds) }.into()).map(drop)
 }
 
 /// Joins a network namespace.
 pub fn join_network(path: &Path) -> Result<()> {
     let file = std::fs::File::open(path).map_err(|e| Error::io("open the network namespace", path, e))?;
-    // SAFETY: plain numbers.
+    // SAFETY: the call takes only integers.
     check("join the pod's network namespace", unsafe { libc::setns(file.as_raw_fd(), libc::CLONE_NEWNET) }.into()).map(drop)
 }
 
-/// A detached copy of a mount (`open_tree(2)`).
+/// Creates a detached copy of a mount (`open_tree(2)`).
 pub fn clone_mount(source: &Path, recursive: bool) -> Result<OwnedFd> {
     let path = c_path(source)?;
     let deep = if recursive { libc::AT_RECURSIVE as u32 } else { 0 };
@@ -90,9 +90,9 @@ pub fn clone_mount(source: &Path, recursive: bool) -> Result<OwnedFd> {
 /// Attributes to set on a mount.
 #[derive(Default)]
 pub struct MountChange<'a> {
-    /// `MOUNT_ATTR_*` to switch on.
+    /// The `MOUNT_ATTR_*` flags to set.
     pub set: u64,
-    /// Shifts owners by the maps of this user namespace.
+    /// The user namespace with which the mount is ID-mapped, if any.
     pub userns: Option<BorrowedFd<'a>>,
 }
 
@@ -139,7 +139,7 @@ pub fn attach_mount(mount: BorrowedFd<'_>, target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether the descriptor is readable or hung up within so many milliseconds (negative: for ever).
+/// Whether the descriptor becomes readable or hangs up within `millis` milliseconds. A negative value waits indefinitely.
 pub fn wait_readable(fd: BorrowedFd<'_>, millis: i32) -> Result<bool> {
     let mut poll = libc::pollfd { fd: fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };
     loop {
@@ -153,16 +153,16 @@ pub fn wait_readable(fd: BorrowedFd<'_>, millis: i32) -> Result<bool> {
     }
 }
 
-/// Waits until one of them is readable or hung up: which.
+/// Waits until any of the descriptors is readable or hung up, and returns a flag for each.
 pub fn wait_for_any<const N: usize>(all: [BorrowedFd<'_>; N]) -> Result<[bool; N]> {
     wait_for_any_within(all, -1)
 }
 
-/// The same within so many milliseconds (negative: for ever); then it is none of them.
+/// Like [`wait_for_any`], with a timeout in milliseconds (negative: none). After a timeout all flags are false.
 pub fn wait_for_any_within<const N: usize>(all: [BorrowedFd<'_>; N], millis: i32) -> Result<[bool; N]> {
     let mut polled = all.map(|fd| libc::pollfd { fd: fd.as_raw_fd(), events: libc::POLLIN, revents: 0 });
     loop {
-        // SAFETY: so many entries, which live through the call.
+        // SAFETY: the array has `N` entries and lives through the call.
         match unsafe { libc::poll(polled.as_mut_ptr(), N as libc::nfds_t, millis) } {
             n if n >= 0 => return Ok(polled.map(|one| one.revents != 0)),
             _ if std::io::Error::last_os_error().kind() == std::io::ErrorKind::Interrupted => {}
@@ -171,21 +171,21 @@ pub fn wait_for_any_within<const N: usize>(all: [BorrowedFd<'_>; N], millis: i32
     }
 }
 
-/// A pipe whose ends do not survive `execve`.
+/// Creates a pipe whose ends are closed on `execve`.
 pub fn pipe() -> Result<(OwnedFd, OwnedFd)> {
     nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(|e| Error::call("make a pipe", e))
 }
 
-/// Reading and writing never wait from now on.
+/// Sets `O_NONBLOCK` on the descriptor.
 pub fn set_nonblocking(fd: &OwnedFd) {
-    // SAFETY: plain numbers. A pipe that cannot be made so is read only when poll says it has something.
+    // SAFETY: the calls take only integers. A failure is ignored, because a pipe is read only after `poll` reports data.
     unsafe {
         let flags = libc::fcntl(fd.as_raw_fd(), libc::F_GETFL);
         libc::fcntl(fd.as_raw_fd(), libc::F_SETFL, flags | libc::O_NONBLOCK);
     }
 }
 
-/// Reads what is there; 0 is the end.
+/// Reads once, retrying on `EINTR`. Returns 0 at end of file.
 pub fn read_some(fd: impl AsFd, buffer: &mut [u8]) -> std::io::Result<usize> {
     loop {
         match nix::unistd::read(fd.as_fd(), buffer) {
@@ -195,15 +195,15 @@ pub fn read_some(fd: impl AsFd, buffer: &mut [u8]) -> std::io::Result<usize> {
     }
 }
 
-/// The status of a child that ended, as a shell counts: its code, or 128 and the signal's number.
+/// Converts a wait status to an exit code as a shell does: the process's own code, or 128 plus the signal number.
 pub const fn exit_code(status: i32) -> i32 {
     if libc::WIFEXITED(status) { libc::WEXITSTATUS(status) } else { 128 + libc::WTERMSIG(status) }
 }
 
-/// Gives every signal its default action and lets all of them through: a program must not inherit what a shim ignores.
-/// By raw calls, since the C library hides two signals of its own, which whoever started us may have ignored.
+/// Resets all signals to their default action and unblocks them, so that a program does not inherit the shim's settings. Raw
+/// system calls are used because the C library hides two reserved signals, which our parent may have ignored.
 pub fn reset_signals() {
-    // Handler, flags, restorer and mask, all zero: the default action (`struct sigaction` of the kernel).
+    // A kernel `struct sigaction` whose handler, flags, restorer and mask are all zero selects the default action.
     let default = [0_u64; 4];
     const MASK_BYTES: usize = 8;
     for signal in 1..=64 {

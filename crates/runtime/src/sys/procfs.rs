@@ -1,8 +1,8 @@
-//! What the kernel says of processes (proc_pid_status(5)), in the server's numbering.
+//! Reads process information from `/proc` (proc_pid_status(5)). All pids are in the host's PID namespace.
 
 use std::fs;
 
-/// Children of a process. Not every kernel lists them (`CONFIG_PROC_CHILDREN`): then everybody is asked for their parent.
+/// Returns the children of a process. On a kernel without `CONFIG_PROC_CHILDREN`, this scans the parent pids of all processes.
 pub fn children(parent: i32) -> Vec<i32> {
     if let Ok(text) = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")) {
         return text.split_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -12,25 +12,25 @@ pub fn children(parent: i32) -> Vec<i32> {
     numbers.filter(|pid| status_field(*pid, "PPid:").as_deref() == Some(parent.to_string().as_str())).collect()
 }
 
-/// A line of `/proc/<pid>/status` (proc_pid_status(5)).
+/// Returns the value of one field of `/proc/<pid>/status` (proc_pid_status(5)).
 pub fn status_field(pid: i32, name: &str) -> Option<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     text.lines().find_map(|line| line.strip_prefix(name)).map(|rest| rest.trim().to_owned())
 }
 
-/// Children of a process that are in a numbering of their own: what it runs in a container.
+/// Returns the children of a process that are in a nested PID namespace, that is, in a container.
 pub fn nested_children(parent: i32) -> Vec<i32> {
     let inside = |child: &i32| status_field(*child, "NSpid:").is_some_and(|numbers| numbers.split_whitespace().count() > 1);
     children(parent).into_iter().filter(inside).collect()
 }
 
-/// Whether a process was started with this in its environment, as `KEY=value`.
+/// Whether the process was started with this `KEY=value` entry in its environment.
 pub fn has_variable(pid: i32, variable: &str) -> bool {
     let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     environment.split(|byte| *byte == 0).any(|one| one == variable.as_bytes())
 }
 
-/// A process, its children, and theirs.
+/// Returns a process and all its descendants.
 pub fn process_tree(first: i32) -> Vec<i32> {
     let mut all = vec![first];
     let mut next = 0;
@@ -41,8 +41,8 @@ pub fn process_tree(first: i32) -> Vec<i32> {
     all
 }
 
-/// Whether a signal would reach the process, which is the first of its numbering: it handles it, or holds it back for later, or waits for
-/// signals at this moment. While it waits, the kernel shows none as held back.
+/// Whether a signal would reach a process that is pid 1 of its namespace. It does if the process handles or blocks the signal, or
+/// is waiting in `sigtimedwait`. During that wait the kernel does not show the signal as blocked.
 pub fn accepts_signal(main: i32, signal: i32) -> bool {
     let waits = || {
         let call = fs::read_to_string(format!("/proc/{main}/syscall")).unwrap_or_default();
@@ -51,16 +51,16 @@ pub fn accepts_signal(main: i32, signal: i32) -> bool {
     let shown = || {
         ["SigCgt:", "SigBlk:"].into_iter().any(|name| status_field(main, name).is_some_and(|mask| mask_contains(&mask, signal)))
     };
-    // It may have stopped waiting between the two looks.
+    // Check the masks again, because the process may have left `sigtimedwait` between the first two checks.
     shown() || waits() || shown()
 }
 
-/// Signals that do nothing, or only hold still, where a program says nothing of them (signal(7)).
+/// The signals whose default action does not terminate a process (signal(7)).
 const NON_FATAL_SIGNALS: [i32; 8] =
     [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH, libc::SIGSTOP, libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
 
-/// Whether a process lives on after this signal only because it is the first of a container: the kernel keeps from it what it does not
-/// handle (pid_namespaces(7)), and what would end any other program.
+/// Whether the process survives this signal only because it is pid 1 of a container. The kernel discards unhandled signals to pid
+/// 1 (pid_namespaces(7)), even those that would terminate any other process.
 pub fn is_immune_as_init(pid: i32, signal: i32) -> bool {
     let numbers = status_field(pid, "NSpid:").unwrap_or_default();
     let first = numbers.split_whitespace().count() > 1 && numbers.split_whitespace().last() == Some("1");
@@ -68,7 +68,7 @@ pub fn is_immune_as_init(pid: i32, signal: i32) -> bool {
     first && signal != libc::SIGKILL && !NON_FATAL_SIGNALS.contains(&signal) && !ignored() && !accepts_signal(pid, signal)
 }
 
-/// Whether a mask of signals, as the kernel shows it, has this one.
+/// Whether a hexadecimal signal mask from `/proc` contains the signal.
 fn mask_contains(mask: &str, signal: i32) -> bool {
     u64::from_str_radix(mask, 16).is_ok_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_process_in_sigtimedwait_accepts_signals() {
-        // SAFETY: the child makes system calls only, and ends with its parent's signal.
+        // SAFETY: the child only makes system calls, and exits when the parent signals it.
         let child = unsafe {
             match libc::fork() {
                 0 => {
@@ -99,7 +99,7 @@ mod tests {
             std::thread::sleep(Duration::from_millis(1));
         }
         let (open, deaf) = (accepts_signal(child, libc::SIGUSR2), accepts_signal(i32::MAX, libc::SIGUSR2));
-        // SAFETY: our own child.
+        // SAFETY: the pid is our own child's, and the status pointer may be null.
         unsafe {
             libc::kill(child, libc::SIGUSR2);
             libc::waitpid(child, std::ptr::null_mut(), 0)

@@ -1,4 +1,4 @@
-//! The agent may die, and so may a shim: containers and exit codes are not lost.
+//! Tests that containers and exit codes are not lost when the agent or a shim dies.
 
 use crate::test_bed::{TestBed, until};
 use driver::runtime::PodState;
@@ -10,7 +10,7 @@ pub fn a_restarted_agent_adopts_existing_pods(bed: &mut TestBed) {
     let pid = bed.rt().ensure(&runs).unwrap().pid;
     let other = bed.rt().ensure(&ends).unwrap().pid.unwrap();
     bed.until_logged(ends.id, "ready");
-    // The agent is away while one of them ends.
+    // One of the pods exits while the agent is down.
     bed.runtime = None;
     std::fs::write(format!("/proc/{other}/root/go"), "").unwrap();
     until("it has ended", || !std::path::Path::new(&format!("/proc/{other}")).exists());
@@ -19,7 +19,7 @@ pub fn a_restarted_agent_adopts_existing_pods(bed: &mut TestBed) {
     assert_eq!((status.state, status.pid), (PodState::Running, pid));
     bed.until_stopped(ends.id);
     assert_eq!(bed.status(ends.id).exit_code, Some(bed.reported_code(9)));
-    // And hears of the end of what it did not start.
+    // The new agent is also notified when a pod that it did not start exits.
     bed.rt().signal(runs.id, None, libc::SIGKILL).unwrap();
     let told = bed.ended.recv_timeout(Duration::from_secs(10)).unwrap();
     assert!(told == runs.id || told == ends.id);
@@ -30,7 +30,7 @@ pub fn killing_a_shim_kills_its_pod_and_is_reported(bed: &mut TestBed) {
     let pod = bed.pod("echo ready; sleep 600 & sleep 600");
     let status = bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
-    // SAFETY: a process this test started.
+    // SAFETY: the pid belongs to a process that this test started.
     unsafe { libc::kill(bed.shims()[0], libc::SIGKILL) };
     assert_eq!(bed.ended.recv_timeout(Duration::from_secs(10)).unwrap(), pod.id);
     let after = bed.status(pod.id);
@@ -47,7 +47,7 @@ pub fn killing_a_shim_kills_its_pod_and_is_reported(bed: &mut TestBed) {
 
 pub fn a_request_resumes_a_suspended_shim(bed: &mut TestBed) {
     let stop = |pid: i32| {
-        // SAFETY: a process this test started.
+        // SAFETY: the pid belongs to a process that this test started.
         unsafe { libc::kill(pid, libc::SIGSTOP) };
     };
     let pod = bed.pod("trap 'exit 5' TERM; echo ready; while :; do sleep 0.05; done");
@@ -89,10 +89,10 @@ fn observing_does_not_disturb_pods_that_start_and_exit() {
     });
 }
 
-/// A shim, and beside it the process that makes a container for it; once both are there.
+/// Returns the pid of a shim that has forked the child that creates a container, or `None` if there is no such child yet.
 fn shim_creating_container(bed: &TestBed) -> Option<i32> {
     let stat = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // State, parent, group and session follow the name, which ends with the last bracket (proc(5)).
+    // In `stat`, the state, parent, group and session follow the name, which ends at the last parenthesis (proc(5)).
     let field = |pid: i32, number: usize| stat(pid).rsplit_once(") ")?.1.split(' ').nth(number)?.parse::<i32>().ok();
     let shims = bed.shims();
     let leads = |pid: &i32| field(*pid, 3) == Some(*pid);
@@ -102,7 +102,7 @@ fn shim_creating_container(bed: &TestBed) -> Option<i32> {
 #[test]
 fn killing_a_shim_during_container_creation_fails_the_start() {
     let bed = TestBed::app();
-    // Whoever wants to enter this network waits for somebody at the other end.
+    // Opening this FIFO as a network namespace blocks, because it has no writer.
     let nowhere = bed.dir.path().join("nowhere");
     crate::test_bed::run("mkfifo", &[&nowhere.display().to_string()]);
     let pod = driver::runtime::PodRun { netns: nowhere, ..bed.pod("true") };
@@ -110,7 +110,7 @@ fn killing_a_shim_during_container_creation_fails_the_start() {
         let (runtime, pod) = (bed.rt(), &pod);
         let starting = scope.spawn(move || runtime.ensure(pod).map(drop));
         until("the container is being made", || shim_creating_container(&bed).is_some());
-        // SAFETY: a process this test started.
+        // SAFETY: the pid belongs to a process that this test started.
         unsafe { libc::kill(shim_creating_container(&bed).unwrap(), libc::SIGKILL) };
         assert!(starting.join().unwrap().is_err());
     });

@@ -1,4 +1,4 @@
-//! Consoles: what programs say comes out as it is, what is typed goes in, and nobody has to wait for a slow one.
+//! Tests for consoles: output arrives unchanged, input reaches the program, and a slow client blocks nothing else.
 
 use crate::test_bed::{NO_GRACE, TestBed, WAIT_TIMEOUT, until};
 use api::{
@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A console, and all that came from it.
+/// A client that is attached to a container's console, with everything that it has received.
 pub struct ConsoleClient {
     stream: UnixStream,
     console: (bool, bool),
@@ -40,7 +40,7 @@ impl ConsoleClient {
         self.send_frame(FrameKind::Stdin, text.as_bytes());
     }
 
-    /// Reads once. False: nothing follows.
+    /// Reads from the stream once and decodes the complete frames. Returns false if the stream has ended.
     fn receive(&mut self) -> bool {
         let mut buffer = vec![0; 100_000];
         match self.stream.read(&mut buffer) {
@@ -174,7 +174,7 @@ fn input_that_is_not_read_waits_and_none_of_it_is_lost() {
             }
             to.write_all(&[0; 5]).unwrap();
         });
-        // Meanwhile the shim hears everybody else.
+        // The shim must keep serving other clients while the input is blocked.
         until("the shim answers while its program does not read", || bed.status(pod.id).state == PodState::Running);
         std::fs::write(format!("/proc/{pid}/root/go"), "").unwrap();
         sender.join().unwrap();
@@ -194,7 +194,7 @@ fn an_awaited_client_receives_every_byte_unchanged() {
     let mut client = ConsoleClient::attach(&bed, pod.id, true);
     client.send_frame(FrameKind::Stdin, b"in\r\xfe");
     client.send_frame(FrameKind::Stdin, b"");
-    // Slower than the program, but it reads.
+    // Read more slowly than the program writes, but keep reading.
     while client.exit.is_none() && client.receive() {
         std::thread::sleep(Duration::from_millis(3));
     }
@@ -226,7 +226,7 @@ fn waiting_for_a_client_ends_on_timeout_or_stop() {
     let (left, stopped) = (with_awaited_client(&bed, "echo quick; exit 5"), with_awaited_client(&bed, "echo quick; exit 5"));
     bed.rt().ensure(&left).unwrap();
     bed.rt().ensure(&stopped).unwrap();
-    // The stop is to end only the wait for a reader. It would kill a program that has not had its turn yet.
+    // Let the program exit first. The stop should only end the wait for a client, but would kill a program that has not run yet.
     let runs = |pid| std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
     crate::test_bed::until("the program has ended", || !bed.status(stopped.id).pid.is_some_and(runs));
     let begin = Instant::now();
@@ -238,7 +238,7 @@ fn waiting_for_a_client_ends_on_timeout_or_stop() {
     }
 }
 
-/// Private memory of the bed's shim, in KiB.
+/// Returns the private memory of the test bed's shim, in KiB.
 fn shim_private_kib(bed: &TestBed) -> u64 {
     let rollup = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", bed.shims()[0])).unwrap();
     let lines = rollup.lines().filter(|line| line.starts_with("Private_"));
@@ -257,13 +257,13 @@ fn a_client_that_does_not_read_holds_up_neither_program_nor_log() {
     let text = std::fs::read_to_string(path).unwrap();
     let lines: Vec<LogLine> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let numbers: Vec<u32> = lines.iter().filter_map(|line| line.message.parse().ok()).collect();
-    // Its newest file: without a gap, to the end.
+    // The newest log file must have consecutive lines, up to the last one.
     assert!(numbers.len() > 100 && numbers.windows(2).all(|two| two[0] + 1 == two[1]));
     assert_eq!(numbers.last(), Some(&1_000_000));
     let private = shim_private_kib(&bed);
     eprintln!("private memory of the shim with a slow client: {private} KiB");
     assert!(private < 4096, "{private} KiB private, in a build without optimisation");
-    // It is heard all the same, and in the end knows how much it missed.
+    // The slow client's input still arrives, and it finally receives the number of bytes that it missed.
     client.send_input("go\n");
     assert_eq!(client.wait_for_exit(), 0);
     let all: u64 = (1..=1_000_000_u32).map(|n| n.to_string().len() as u64 + 1).sum::<u64>() + 4;
@@ -275,7 +275,8 @@ fn a_client_that_does_not_read_holds_up_neither_program_nor_log() {
 #[test]
 fn an_awaited_client_may_stall_and_still_gets_every_byte() {
     let bed = TestBed::app();
-    // One whose program has ended when it goes on, and one whose program waits for it.
+    // With the small output, the program has exited when the client resumes reading. With the large one, it is blocked until
+    // then.
     for bytes in [60_000, 9_000_000] {
         let pod = with_awaited_client(&bed, &format!("yes | head -c {bytes}; echo end; exit 7"));
         bed.rt().ensure(&pod).unwrap();

@@ -1,4 +1,4 @@
-//! Commands in containers that run.
+//! Tests for `exec` in running containers.
 
 use crate::test_bed::{TestBed, request, until};
 use api::stream::ExecRequest;
@@ -43,7 +43,7 @@ pub fn a_command_can_have_a_terminal(bed: &mut TestBed) {
     assert!(handle.stdout.is_none() && handle.stderr.is_none());
     let mut terminal = handle.stdin.take().unwrap();
     let (mut text, mut buffer, mut typed) = (String::new(), [0; 1024], false);
-    // The end of a terminal is an error of its other end.
+    // Reading the master returns an error once the terminal is closed.
     while let Ok(length @ 1..) = terminal.read(&mut buffer) {
         text.push_str(&String::from_utf8_lossy(&buffer[..length]));
         if !typed && text.contains("27 91") {
@@ -85,7 +85,8 @@ fn a_command_is_confined_like_its_container() {
     assert!(code != 0 && text.contains("permission denied"), "{text}");
 }
 
-/// Processes of this server that sleep for so long: what a test started, whoever its parent is by now.
+/// Returns the pids of the host's processes that run `sleep <mark>`. This finds a test's processes even after they were
+/// reparented.
 fn sleepers(mark: u32) -> Vec<i32> {
     let wanted = format!("sleep\0{mark}\0").into_bytes();
     let all = std::fs::read_dir("/proc").unwrap().flatten();
@@ -96,13 +97,14 @@ fn sleepers(mark: u32) -> Vec<i32> {
 pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
     let id = start_idle_pod(bed);
     let mark = 1_000_000 + std::process::id();
-    // A child, one in a session of its own whose parent is gone, and a shell that is deaf to what ends terminals.
+    // Starts an orphan in its own session, a background child and a foreground child, from a shell that ignores `SIGHUP` and
+    // `SIGTERM`.
     let script = format!("trap '' HUP TERM; (setsid sleep {mark} &) ; sleep {mark} & sleep {mark}; true");
     let handle = bed.rt().exec(id, &request(&["sh", "-c", &script])).unwrap();
     until("all three run", || sleepers(mark).len() == 3);
     drop(handle);
     until("all are gone", || sleepers(mark).is_empty());
-    // What ends by itself may leave a service running, unless it is told to be alone.
+    // A command that exits normally may leave a daemon running, unless the client sent `ALONE`.
     let script = format!("(setsid sleep {mark} >/dev/null 2>&1 &) ; read x; exit 4");
     for alone in [false, true] {
         let asked = ExecRequest { stdin: true, ..request(&["sh", "-c", &script]) };
@@ -114,7 +116,7 @@ pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
         drop(handle.stdin.take());
         assert_eq!((handle.wait().unwrap(), sleepers(mark).len()), (4, usize::from(!alone)));
         for pid in sleepers(mark) {
-            // SAFETY: plain numbers, of a process that this test started.
+            // SAFETY: the arguments are integers, and the pid belongs to a process that this test started.
             unsafe { libc::kill(pid, libc::SIGKILL) };
         }
         until("the service is gone", || sleepers(mark).is_empty());
@@ -125,13 +127,13 @@ pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
-/// How many in a container have ended, and nobody has waited for them.
+/// Counts the zombie processes in a container.
 fn zombie_count(bed: &TestBed, id: api::InstanceId) -> usize {
     let (_, text) = bed.exec(id, &["sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null"]);
     text.lines().filter(|line| line.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z'))).count()
 }
 
-/// The first program of an application waits for nobody; that of a system waits for all.
+/// Covers only application containers, whose first process does not reap orphans. The init of a system container does.
 #[test]
 fn orphans_of_commands_are_reaped() {
     let bed = TestBed::app();
@@ -139,7 +141,7 @@ fn orphans_of_commands_are_reaped() {
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
     let mark = 2_000_000 + std::process::id();
-    // Ended before the command; after it; and killed, when it was done or while it ran.
+    // Covers orphans that exit before the command, that exit after it, and that are killed after or during it.
     for script in ["(true &) ; sleep 0.05", "(sleep 0.1 >/dev/null 2>&1 &) ; true"] {
         for _ in 0..5 {
             assert_eq!(bed.exec(pod.id, &["sh", "-c", script]).0, 0);
@@ -158,7 +160,7 @@ fn orphans_of_commands_are_reaped() {
         until("both are gone", || sleepers(mark).is_empty());
     }
     until("nobody is left dead", || zombie_count(&bed, pod.id) == 0);
-    // What lives on is the container's, and does not hold up its end.
+    // An orphan that keeps running belongs to the container, and must not delay its stop.
     bed.exec(pod.id, &["sh", "-c", &format!("(sleep {mark} >/dev/null 2>&1 &)")]);
     let begin = std::time::Instant::now();
     bed.rt().stop(pod.id, crate::test_bed::NO_GRACE).unwrap();

@@ -1,4 +1,4 @@
-//! Start, end, stop, start again, remove.
+//! Tests for the pod life cycle: start, exit, stop, restart and removal.
 
 use crate::test_bed::{NO_GRACE, TestBed, request, until};
 use api::{
@@ -137,7 +137,7 @@ pub fn bind_mounts_are_writable_or_read_only(bed: &mut TestBed) {
     assert!(data.join("out").exists());
 }
 
-/// Whoever stops or removes a pod at the moment when it ends by itself notices nothing.
+/// Stopping or removing a pod succeeds even if the pod exits by itself at the same moment.
 pub fn a_pod_that_is_just_ending_is_stopped(bed: &mut TestBed) {
     for delay in (0..20).map(|n| std::time::Duration::from_micros(n * 800)) {
         let pod = bed.pod("exit 3");
@@ -147,7 +147,7 @@ pub fn a_pod_that_is_just_ending_is_stopped(bed: &mut TestBed) {
     }
 }
 
-/// A file system that a test has mounted.
+/// A tmpfs that stays mounted until this value is dropped.
 struct TmpfsMount(std::path::PathBuf);
 
 impl TmpfsMount {
@@ -164,7 +164,7 @@ impl Drop for TmpfsMount {
     }
 }
 
-/// Also on other file systems below, as those of a server are when somebody mounts `/`.
+/// Read-only also applies to file systems that are mounted below the source, as when a user mounts the server's `/`.
 pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut TestBed) {
     let data = bed.dir.path().join("data");
     let below = TmpfsMount::new(&data.join("below"));
@@ -188,7 +188,7 @@ pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut TestBed) {
     }
 }
 
-/// In whatever order they are asked for, what is mounted below another mount is seen.
+/// A mount below another mount is visible, in whichever order the two are listed.
 pub fn mounts_within_mounts_are_seen(bed: &mut TestBed) {
     let folder = |name: &str| {
         let path = bed.dir.path().join(name);
@@ -261,7 +261,7 @@ fn many_layers_are_one_root() {
 #[test]
 fn containers_of_a_pod_share_network_names_and_end_together() {
     let bed = TestBed::app();
-    // The first ends when the other is there.
+    // The main container exits once the other one has started.
     let own = "readlink /proc/self/ns/net /proc/self/ns/ipc /proc/self/ns/uts";
     let mut pod = bed.pod(&format!("{own}; until [ -e /both/side ]; do sleep 0.05; done; exit 3"));
     let side = format!("{own}; trap 'exit 0' TERM; touch /both/side; while :; do sleep 0.05; done");
@@ -361,7 +361,7 @@ fn init_containers_run_to_their_end_before_the_others_start() {
     assert_eq!((begun.state, begun.all_started(), begun.pid), (PodState::Running, false, None));
     let error = bed.inspector().attach(pod.id, None, false).err().unwrap().message;
     assert!(error.contains("container main has not started yet: it comes after one, which has not done"), "{error}");
-    // Whoever runs the agent next finds it as it is.
+    // A restarted agent finds the pod in the same state.
     bed.restart_agent();
     assert!(!bed.status(pod.id).all_started());
     bed.ended.try_iter().for_each(drop);
@@ -374,7 +374,7 @@ fn init_containers_run_to_their_end_before_the_others_start() {
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
-/// A container that begins after others of its pod.
+/// Returns a container that starts only after the given conditions on other containers of its pod are met.
 fn container_after(bed: &TestBed, name: &str, script: &str, after: &[(&str, Condition)]) -> ContainerRun {
     let after = after.iter().map(|(name, is)| StartDependency { name: Name::parse("container", name).unwrap(), is: *is });
     ContainerRun { after: after.collect(), ..bed.container(name, script) }
@@ -402,7 +402,7 @@ fn containers_wait_for_their_dependencies_at_every_start() {
             pod.containers.iter().map(|one| &one.name).filter(|name| !status.has_started(name)).map(Name::to_string).collect()
         };
         assert_eq!((begun.state, waiting(&begun)), (PodState::Running, vec!["main".to_owned(), "load".to_owned()]));
-        // Nobody but the agent knows who is healthy, and the next one may say it.
+        // Only the agent checks health, and a restarted agent can still report it to the shim.
         bed.restart_agent();
         assert_eq!(waiting(&bed.status(pod.id)), ["main", "load"]);
         let told = bed.rt().mark_healthy(pod.id, &db).unwrap();
@@ -412,7 +412,8 @@ fn containers_wait_for_their_dependencies_at_every_start() {
         assert_eq!((bed.status(pod.id).state, bed.log(pod.id, "load").len()), (PodState::Running, round));
         bed.rt().stop(pod.id, Span::seconds(0)).unwrap();
     }
-    // Who fails before others could begin takes the pod along, which has not done its work then, whatever the code.
+    // A container that exits before its dependants have started stops the pod. The pod then counts as failed, even if that exit
+    // code was 0.
     for (code, pods) in [(3, 3), (0, 137)] {
         pod.containers[3] = container_after(bed, "db", &format!("exit {code}"), &[]);
         let said = format!("container db ended with exit code {code}, so the pod was stopped");

@@ -1,4 +1,4 @@
-//! Memory, processes, processor: asked for, and held.
+//! Tests that limits on memory, processes and CPU are enforced.
 
 use crate::test_bed::TestBed;
 use api::{
@@ -14,7 +14,7 @@ fn exceeding_the_memory_limit_is_reported_as_an_oom_kill() {
     let (code, message) = bed.run(&pod);
     assert_eq!(code, Some(137));
     assert_eq!(message.as_deref(), Some("container main was killed for want of memory: it reached its limit of 32M"));
-    // And starts again with a clean slate.
+    // The earlier OOM kill must not be reported again after a restart.
     let calm = driver::runtime::PodRun { containers: vec![bed.container("main", "exit 1")], ..pod };
     assert_eq!(bed.run(&calm), (Some(1), None));
 }
@@ -76,7 +76,7 @@ pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut TestBed) {
     pod.containers[0].limits = Limits { memory: Some(Bytes(64 << 20)), ..Limits::default() };
     let pid = bed.rt().ensure(&pod).unwrap().pid;
     bed.until_logged(pod.id, "ready");
-    // In a child, so that it is not the command itself that is killed.
+    // Allocate in a child process, so that the OOM killer does not kill the command itself.
     let take = |size: &str| {
         let script = format!("dd if=/dev/zero of=/dev/null bs={size} count=1 2>/dev/null; echo $?");
         bed.exec(pod.id, &["sh", "-c", &script]).1.trim().to_owned()
@@ -95,14 +95,16 @@ pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut TestBed) {
     assert!(bed.rt().set_limits(pod.id, &[(name, Limits::default())]).unwrap_err().message.contains("does not run"));
 }
 
-/// What the kernel says of a container's cgroup: the file of v1 or that of v2. A whole system sees only one below it.
+/// Reads a file of a container's cgroup on the host, by its v1 or v2 name. A system container cannot read it, because it sees
+/// only a child cgroup.
 fn read_cgroup_file(bed: &TestBed, id: api::InstanceId, (controller, v1, v2): (&str, &str, &str)) -> String {
     let (top, own) = (std::path::Path::new("/sys/fs/cgroup"), format!("{}/{id}/main", bed.options.cgroup_parent));
     let text = std::fs::read_to_string(top.join(controller).join(&own).join(v1));
     text.or_else(|_| std::fs::read_to_string(top.join(&own).join(v2))).unwrap().trim().to_owned()
 }
 
-/// What a kernel with cgroups v1 says of 32 MiB that are reserved: the latest take the number and forget it, since only v2 has that now.
+/// Returns the value that cgroups v1 reports after a soft limit of 32 MiB is set. Recent kernels accept the value but discard it,
+/// because only v2 still supports reservations.
 fn v1_soft_limit_readback() -> String {
     let own = std::path::PathBuf::from(format!("/sys/fs/cgroup/memory/reserved-{}", std::process::id()));
     let file = own.join("memory.soft_limit_in_bytes");

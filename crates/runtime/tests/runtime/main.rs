@@ -1,5 +1,5 @@
-//! What a runtime must do, as root, with real containers: the same cases for application and system containers, then what
-//! is only true of one kind. This binary is its own shim.
+//! Runtime tests that run real containers as root. A shared suite runs against both application and system containers, and
+//! further tests cover only one kind. This test binary also acts as the shim.
 
 #![allow(
     clippy::unwrap_used,
@@ -24,7 +24,7 @@ mod userns;
 
 use api::spec::ContainerKind;
 
-/// The suite: every case, run on both drivers, each as a test of its own with a bed of its own.
+/// Generates two tests for each case, one for each container kind. Every test gets its own `TestBed`.
 macro_rules! suite {
     ($($module:ident::$case:ident;)*) => {
         mod app {
@@ -68,7 +68,7 @@ suite! {
     security::sockets_that_bypass_the_network_are_denied;
 }
 
-/// Runs before `main`, while there is one thread: `<this binary> shim …` is a shim, as `roost shim …` is.
+/// Runs before `main`, while the process has only one thread. Makes `<this binary> shim …` behave like `roost shim …`.
 #[used]
 #[unsafe(link_section = ".init_array")]
 static SHIM: extern "C" fn() = shim;

@@ -1,9 +1,10 @@
-//! Rights beyond those of a plain container, and rights taken from it: each seen from inside.
+//! Tests for added and dropped privileges, each checked from inside the container.
 
 use crate::test_bed::{TestBed, until};
 use api::spec::{Device, Privileges};
 
-/// The lines of a script in a container with these rights, and of the same script as a command beside it.
+/// Runs `script` twice in a container with these rights: as its program and through `exec`. Returns the output lines of both
+/// runs.
 fn run_and_exec(rights: Privileges, user: &str, script: &str) -> [Vec<String>; 2] {
     let bed = TestBed::app();
     let mut pod = bed.pod(&format!("exec 2>&1; {script}; echo done; sleep 600"));
@@ -41,7 +42,7 @@ fn capabilities_are_added_and_dropped() {
 
 #[test]
 fn setuid_programs_work_only_with_new_privileges() {
-    // Whoever calls this copy of busybox is root, who has no password here.
+    // Install a setuid-root copy of busybox as `su`, and give root an empty password.
     let bed = TestBed::app();
     std::fs::remove_file(bed.layer.join("bin/su")).unwrap();
     std::fs::copy("/usr/bin/busybox", bed.layer.join("bin/su")).unwrap();
@@ -65,7 +66,7 @@ fn setuid_programs_work_only_with_new_privileges() {
 
 #[test]
 fn devices_are_there_with_the_access_that_was_given() {
-    // Of no container, unless it asks for it.
+    // A container has no `/dev/fuse` unless it requests the device.
     let device =
         |access: &str| Device { source: "/dev/fuse".to_owned(), target: "/dev/news".to_owned(), access: access.to_owned() };
     let script = "ls /dev/news /dev/fuse 2>/dev/null; (: < /dev/news) 2>/dev/null && echo read; (: >> /dev/news) 2>/dev/null && echo written";

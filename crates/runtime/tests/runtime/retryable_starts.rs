@@ -1,4 +1,5 @@
-//! What is no fault of a pod that shall start: a full disk, and processes that are killed before they have become its program.
+//! Tests that a start is retryable when the pod is not at fault: the disk is full, or a process is killed before it executes the
+//! program.
 
 use crate::test_bed::TestBed;
 use driver::runtime::PodState;
@@ -13,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// A small disk, mounted until this is dropped.
+/// A small tmpfs that stays mounted until this value is dropped.
 struct Disk(PathBuf);
 
 impl Disk {
@@ -22,7 +23,7 @@ impl Disk {
         Self(place.to_owned())
     }
 
-    /// Lets so many more files be made while something is done.
+    /// Runs `work` while the disk has only `free` inodes left.
     fn with_free_inodes<T>(&self, free: u32, work: impl FnOnce() -> T) -> T {
         let filled = self.0.join("filled");
         fs::create_dir(&filled).unwrap();
@@ -40,7 +41,7 @@ impl Drop for Disk {
     }
 }
 
-/// At whatever point the last file is used up: what did not work is no fault of the pod's, and works when there is room.
+/// Wherever a start runs out of inodes, the error is retryable, and a retry succeeds once inodes are free.
 pub fn a_start_on_a_full_disk_is_retryable(bed: &mut TestBed) {
     let disk = Disk::mount_at(&bed.options.state_dir);
     for free in 0.. {
@@ -58,7 +59,7 @@ pub fn a_start_on_a_full_disk_is_retryable(bed: &mut TestBed) {
     }
 }
 
-/// Whichever process is killed at whatever moment of a start: it may work later.
+/// The error is retryable whichever process is killed, at any moment of the start.
 #[test]
 fn a_start_that_was_killed_may_work_later() {
     let bed = TestBed::app();
@@ -66,7 +67,7 @@ fn a_start_that_was_killed_may_work_later() {
     for millis in 0..60 {
         let (pod, ours) = (bed.pod("sleep 600"), bed.options.run_dir.clone());
         let result = std::thread::scope(|scope| {
-            // The youngest is the one that becomes the container; until then it is called as the shim is.
+            // The newest process is the one that becomes the container. Until `execve` it has the shim's command line.
             scope.spawn(move || {
                 std::thread::sleep(Duration::from_millis(millis));
                 crate::test_bed::shims(&ours).last().map(|pid| kill(Pid::from_raw(*pid), Signal::SIGKILL))

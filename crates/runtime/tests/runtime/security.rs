@@ -1,8 +1,8 @@
-//! What a container cannot do. Each as root inside.
+//! Tests of what root in a container cannot do. Most tests are named after the forbidden action.
 
 use crate::test_bed::TestBed;
 
-/// Runs a script; its lines.
+/// Runs a script in a container and returns its output lines.
 fn run_in_container(script: &str) -> Vec<String> {
     let bed = TestBed::app();
     let pod = bed.pod(script);
@@ -10,7 +10,8 @@ fn run_in_container(script: &str) -> Vec<String> {
     bed.log(pod.id, "main")
 }
 
-/// The container's walls refuse it to root inside, for this reason, and nothing else does: root outside, in namespaces of its own, can do it.
+/// Asserts that `command` fails in a container with the error `why`. Also checks that it succeeds for the host's root in private
+/// namespaces, which proves that the container's confinement is the cause.
 fn assert_denied(command: &str, why: &str) {
     let bed = TestBed::app();
     let script = format!("mount -t tmpfs t /tmp; {command}");
@@ -26,7 +27,8 @@ fn assert_denied_in(bed: &TestBed, command: &str, why: &str) {
     assert!(log.contains(&"refused".to_owned()) && log.iter().any(|line| line.contains(why)), "{command}: {log:?}");
 }
 
-/// The same programs as in the container, run by root of this machine. What they mount and name ends with them.
+/// Runs `script` with the container's busybox as the host's root. Private namespaces keep its mounts and host name changes from
+/// outliving it. Returns whether it succeeded, and its standard error.
 fn run_on_host(bed: &TestBed, script: &str) -> (bool, String) {
     let bin = bed.layer.join("bin");
     let own = ["--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc"];
@@ -48,7 +50,7 @@ fn mount() {
 fn change_the_kernel_s_settings() {
     assert_denied("hostname other", DENIED);
     let bed = TestBed::app();
-    // Not every kernel has them all.
+    // Some kernels lack some of these files.
     for file in ["sys/kernel/core_pattern", "sys/vm/swappiness", "sys/kernel/sysrq", "sysrq-trigger", "irq/default_smp_affinity"]
     {
         let path = std::path::Path::new("/proc").join(file);
@@ -71,14 +73,15 @@ fn load_modules_or_leave_its_namespaces() {
     for command in ["unshare -U true", "unshare -m true", "nsenter -t 1 -m true"] {
         assert_denied(command, DENIED);
     }
-    // A text is no module: the kernel says so to root outside, or that it takes none. Inside it is not even looked at.
+    // The file is not a module. On the host, the kernel rejects it as invalid or because modules are unsupported. In the
+    // container, the call is denied before the file is read.
     let bed = TestBed::app();
     let (done, said) = run_on_host(&bed, &format!("insmod {}", bed.layer.join("bin/data").display()));
     assert!(!done && said.contains("can't insert") && !said.contains(DENIED), "{said}");
     assert_denied_in(&bed, "insmod /bin/data", DENIED);
 }
 
-/// Makes the server's own Perl run in the container: busybox has no way to call the kernel by number.
+/// Returns a pod that runs `script` with the host's Perl, because busybox cannot make a system call by number.
 fn with_perl(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
     for link in ["lib", "lib64"] {
         let _ = std::os::unix::fs::symlink(format!("usr/{link}"), bed.layer.join(link));
@@ -90,7 +93,8 @@ fn with_perl(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
     pod
 }
 
-/// For whole systems as for programs: the hypervisor is reached past every network.
+/// Applies to system and application containers alike, because a vsock socket reaches the hypervisor without passing through any
+/// network.
 pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
     const SCRIPT: &str =
         "$| = 1; for (2, 38, 40) { print socket(my $s, $_, $_ == 38 ? 5 : 1, 0) ? \"made\\n\" : \"$!\\n\" } sleep 600";
@@ -106,7 +110,7 @@ pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
 
 #[test]
 fn make_unknown_system_calls() {
-    // Numbers that no kernel has given out.
+    // No kernel has assigned these system call numbers.
     let pod = |bed: &TestBed| with_perl(bed, "for (400, 900, 9999) { syscall($_, 0, 0, 0, 0) < 0 and print \"$!\\n\" }");
     let bed = TestBed::app();
     let pod = pod(&bed);
@@ -155,7 +159,7 @@ fn a_non_root_user_has_no_capabilities() {
 
 #[test]
 fn inherit_our_file_descriptors() {
-    // Three streams and the directory being listed.
+    // Only the three standard streams and the directory that `ls` is reading are open.
     assert_eq!(run_in_container("ls /proc/self/fd"), ["0", "1", "2", "3"]);
 }
 
@@ -167,7 +171,7 @@ fn reach_another_network() {
     assert_ne!(log.last().unwrap(), &own);
 }
 
-/// Until it is the container's, its first process is ours.
+/// Until `execve`, the container's first process runs the Roost binary, so `/proc/self/exe` points to it.
 #[test]
 fn run_our_own_binary() {
     let bed = TestBed::app();
@@ -192,7 +196,7 @@ fn run_our_own_binary() {
 #[test]
 fn write_to_our_own_binary() {
     let mut bed = TestBed::app();
-    // A binary that nobody else runs, or the kernel would refuse anyway.
+    // Use a private copy of the binary. The kernel rejects writes to a running binary anyway, which would hide a failure.
     let copy = bed.dir.path().join("shim");
     std::fs::copy(std::env::current_exe().unwrap(), &copy).unwrap();
     bed.options.shim[0] = copy.clone().into();

@@ -1,9 +1,9 @@
-//! What a pod shares with its server, and what it is told of names: seen from inside.
+//! Tests for the namespaces that a pod can share with its server, and for its host name and `/etc/hosts`.
 
 use crate::test_bed::{TestBed, until};
 use api::spec::HostNamespaces;
 
-/// The numbers of a process's namespaces, in this order.
+/// Returns the ids of a process's PID, IPC, UTS, network and mount namespaces, in that order.
 fn namespaces(pid: &str) -> Vec<String> {
     ["pid", "ipc", "uts", "net", "mnt"]
         .map(|kind| std::fs::read_link(format!("/proc/{pid}/ns/{kind}")).unwrap().display().to_string())
@@ -30,10 +30,10 @@ fn only_the_requested_namespaces_are_shared_with_the_server() {
         let theirs = namespaces(&bed.status(pod.id).pid.unwrap().to_string());
         let found: Vec<bool> = ours.iter().zip(&theirs).map(|(ours, theirs)| ours == theirs).collect();
         assert_eq!(found, same, "{shared:?} {netns:?}");
-        // A command beside the program is where that is.
+        // An exec command runs in the same namespaces as the program.
         let shown = bed.exec(pod.id, &["sh", "-c", "for kind in pid ipc uts net mnt; do readlink /proc/self/ns/$kind; done"]).1;
         assert_eq!(shown.lines().collect::<Vec<_>>(), theirs, "{shared:?}");
-        // Whatever it has started ends with it, also where nobody's first process holds them together.
+        // Stopping the pod kills all its processes, even if it has no PID namespace of its own to contain them.
         let stopped = bed.rt().stop(pod.id, api::primitives::quantity::Span(200)).unwrap();
         assert!(stopped.exit_code.is_some());
         let left = || {

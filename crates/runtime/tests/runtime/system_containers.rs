@@ -1,4 +1,4 @@
-//! What is only true of whole systems: an init, with a console, that shuts down and reboots.
+//! Tests that apply only to system containers: the init process, its console, shutdown and reboot.
 
 use crate::{
     console::ConsoleClient,
@@ -7,7 +7,7 @@ use crate::{
 use api::{primitives::quantity::Span, spec::ContainerKind};
 use driver::runtime::{PodRun, PodState};
 
-/// A pod whose first program is busybox's init, which runs what its table says.
+/// Returns a pod whose first process is busybox's init, with `table` as its `/etc/inittab`.
 fn with_init(bed: &TestBed, table: &str) -> PodRun {
     let mut pod = bed.pod("");
     std::fs::write(bed.layer.join("etc/inittab"), table).unwrap();
@@ -40,7 +40,7 @@ fn a_system_that_reboots_is_the_same_with_another_first_process() {
     let pod = with_init(&bed, INITTAB);
     let first = bed.rt().ensure(&pod).unwrap().pid.unwrap();
     bed.until_logged(pod.id, "up");
-    // Which may end together with what asked for it.
+    // Ignore the result: the reboot may kill the command that requested it.
     bed.exec(pod.id, &["reboot"]);
     bed.until_logged(pod.id, "once");
     until("another first process", || bed.status(pod.id).pid.is_some_and(|pid| pid != first));
@@ -56,7 +56,7 @@ fn a_system_that_reboots_is_the_same_with_another_first_process() {
 fn etc_files_are_editable_and_poweroff_stops_the_pod() {
     let bed = TestBed::new(ContainerKind::System);
     let pod = with_init(&bed, "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n");
-    // A program of its own, which nobody would take for busybox.
+    // Replace the symlink with a copy, so that init cannot be recognised as busybox by its path.
     std::fs::remove_file(bed.layer.join("bin/init")).unwrap();
     std::fs::copy("/usr/bin/busybox", bed.layer.join("bin/init")).unwrap();
     bed.rt().ensure(&pod).unwrap();
@@ -70,11 +70,11 @@ fn etc_files_are_editable_and_poweroff_stops_the_pod() {
         (0, "0\n".into())
     );
     assert_eq!(sh("cat /proc/sys/net/ipv4/ping_group_range"), (0, "0\t65535\n".into()), "everybody inside may ping");
-    // Which may end together with what asked for it.
+    // Ignore the result: the shutdown may kill the command that requested it.
     sh("poweroff");
     bed.until_stopped(pod.id);
     assert_eq!(bed.status(pod.id).exit_code, Some(0));
-    // Another address, as on another server.
+    // Restart the pod with a new address, as if it had moved to another server.
     let moved = PodRun { address: "10.9.7.6".parse().unwrap(), ..pod.clone() };
     bed.rt().ensure(&moved).unwrap();
     let (code, text) = sh("grep -c '# ours' /etc/hosts /etc/hostname /etc/resolv.conf; cat /etc/hosts; hostname");

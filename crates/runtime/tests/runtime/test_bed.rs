@@ -1,4 +1,4 @@
-//! A bed for tests: directories, a network namespace, a busybox image, a runtime. Leaves nothing behind.
+//! The test fixture: temporary directories, a network namespace, a busybox image and a runtime. Everything is removed on drop.
 
 use api::{
     InstanceId, Name,
@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Waits no longer than this for anything.
+/// The timeout for every wait in these tests.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct TestBed {
@@ -53,8 +53,8 @@ impl TestBed {
         Self { kind, options, runtime: Some(runtime), ended, layer, dir, netns, next: std::cell::Cell::new(1) }
     }
 
-    /// The exit code that is told of a program that ended with this one. `lxc-start` keeps a system's to itself: it is 0, or 137
-    /// when the system was killed.
+    /// Returns the exit code that the runtime reports for a program that exited with `own`. `lxc-start` does not pass on the exit
+    /// code of a system container, so that is 0 (or 137 if the container was killed).
     pub fn reported_code(&self, own: i32) -> i32 {
         if self.kind == ContainerKind::App { own } else { 0 }
     }
@@ -67,7 +67,7 @@ impl TestBed {
         self.runtime.as_deref().unwrap()
     }
 
-    /// As if the agent had been killed and started again.
+    /// Replaces the runtime, as if the agent had been killed and restarted.
     pub fn restart_agent(&mut self) {
         self.runtime = None;
         let (runtime, ended) = open(self.kind, &self.options);
@@ -78,7 +78,7 @@ impl TestBed {
         Inspector::new(self.options.clone()).unwrap()
     }
 
-    /// A pod of one container that runs a script.
+    /// Returns a pod with one container that runs `script`.
     pub fn pod(&self, script: &str) -> PodRun {
         let id = InstanceId(0xabc0 + self.next.get());
         self.next.set(self.next.get() + 1);
@@ -124,7 +124,7 @@ impl TestBed {
         }
     }
 
-    /// Starts a pod and waits for its end; exit code and message.
+    /// Starts a pod and waits until it exits. Returns its exit code and message.
     pub fn run(&self, pod: &PodRun) -> (Option<i32>, Option<String>) {
         self.rt().ensure(pod).unwrap();
         self.until_stopped(pod.id);
@@ -140,11 +140,11 @@ impl TestBed {
         until("the pod has stopped", || self.status(id).state == PodState::Stopped);
     }
 
-    /// All lines a container wrote, standard error marked by `!`.
+    /// Returns all lines in a container's log. Lines from standard error are prefixed with `!`.
     pub fn log(&self, id: InstanceId, container: &str) -> Vec<String> {
         let path = self.options.log_dir.join(id.to_string()).join(format!("{container}.log"));
         let text = std::fs::read_to_string(path).unwrap_or_default();
-        // The last line may be half there.
+        // The last line may be only partly written.
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
         whole
             .lines()
@@ -154,7 +154,7 @@ impl TestBed {
             .collect()
     }
 
-    /// Waits until the log holds this line.
+    /// Waits until the log of the container `main` contains `line`.
     pub fn until_logged(&self, id: InstanceId, line: &str) {
         let begin = Instant::now();
         while !self.log(id, "main").iter().any(|l| l == line) {
@@ -163,7 +163,7 @@ impl TestBed {
         }
     }
 
-    /// Runs a command inside; exit code and output, standard error included.
+    /// Runs a command in the pod. Returns its exit code and its output, including standard error.
     pub fn exec(&self, id: InstanceId, command: &[&str]) -> (i32, String) {
         self.exec_request(id, &request(command), "")
     }
@@ -179,7 +179,7 @@ impl TestBed {
         (handle.wait().unwrap(), text)
     }
 
-    /// Everything on this server that bears the test's name.
+    /// Lists the files, mounts, cgroups and shims of this test bed that still exist on the host.
     pub fn leftovers(&self) -> Vec<String> {
         let mut all = Vec::new();
         for directory in [&self.options.run_dir, &self.options.state_dir, &self.options.log_dir] {
@@ -197,13 +197,13 @@ impl TestBed {
         all
     }
 
-    /// Process ids of shims of this bed.
+    /// Returns the pids of this test bed's shims.
     pub fn shims(&self) -> Vec<i32> {
         shims(&self.options.run_dir)
     }
 }
 
-/// Process ids of shims whose pods are in this directory, the oldest first.
+/// Returns the pids of the shims whose pods are in `run_dir`, oldest first.
 pub fn shims(run_dir: &Path) -> Vec<i32> {
     let ours = run_dir.display().to_string();
     let numbers = std::fs::read_dir("/proc").unwrap().flatten().filter_map(|e| e.file_name().to_str()?.parse::<i32>().ok());
@@ -258,7 +258,7 @@ pub fn request(command: &[&str]) -> ExecRequest {
 
 pub const NO_GRACE: Span = Span(0);
 
-/// Waits until it is so, or fails.
+/// Waits until `condition` is true. Panics after [`WAIT_TIMEOUT`].
 pub fn until(what: &str, condition: impl Fn() -> bool) {
     let begin = Instant::now();
     while !condition() {
@@ -272,14 +272,14 @@ pub fn run(program: &str, args: &[&str]) {
     assert!(status.success(), "{program} {args:?}: {status}");
 }
 
-/// A network namespace, bound to a file. Not `ip netns add`, for that leaves `/run/netns` mounted on itself.
+/// Creates a network namespace that is bound to a file. Avoids `ip netns add`, which leaves `/run/netns` mounted on itself.
 fn network_namespace() -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().unwrap();
     run("unshare", &[&format!("--net={}", file.path().display()), "true"]);
     file
 }
 
-/// A root file system of one program with many names.
+/// Creates a root file system with busybox and a symlink for each of its applets.
 fn create_busybox_root(root: &Path) {
     for directory in ["bin", "etc", "proc", "sys", "dev", "tmp", "run", "root"] {
         std::fs::create_dir_all(root.join(directory)).unwrap();

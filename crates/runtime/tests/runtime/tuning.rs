@@ -1,4 +1,4 @@
-//! What Docker's finer flags mean, each seen from inside.
+//! Tests for Docker's advanced options (ulimits, sysctls, tmpfs, `--init`), each checked from inside the container.
 
 use crate::test_bed::{TestBed, until};
 use api::{
@@ -26,7 +26,7 @@ pub fn ulimits_sysctls_and_tmpfs_are_applied(bed: &mut TestBed) {
         tmpfs: [(owned("/run"), owned("size=64k,mode=0700")), (owned("/made/here"), String::new())].into(),
         ..Tuning::default()
     };
-    // Those of queues and shared memory are an application's only.
+    // Only application containers can set sysctls for message queues and shared memory.
     let app = bed.kind == ContainerKind::App;
     if app {
         pod.containers[0].tuning.sysctls.insert(owned("kernel.shmmni"), owned("88"));
@@ -34,7 +34,7 @@ pub fn ulimits_sysctls_and_tmpfs_are_applied(bed: &mut TestBed) {
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
     let sh = |script: &str| bed.exec(pod.id, &["sh", "-c", script]).1;
-    // Of the first program; a command beside has them too.
+    // Both the first process and an exec command must have the limits.
     for of in ["1", "self"] {
         let limits = sh(&format!("grep -E 'open files|locked memory|core file' /proc/{of}/limits"));
         let words: Vec<Vec<&str>> = limits.lines().map(|line| line.split_whitespace().collect()).collect();
@@ -51,7 +51,7 @@ pub fn ulimits_sysctls_and_tmpfs_are_applied(bed: &mut TestBed) {
     with(" /dev/shm ", &["tmpfs", "size=1024k"]);
     with(" /run ", &["tmpfs", "size=64k", "mode=700", "noexec"]);
     with(" /made/here ", &["tmpfs", "nosuid"]);
-    // Nobody else has them.
+    // The host's own sysctl is unchanged.
     assert_ne!(std::fs::read_to_string("/proc/sys/kernel/shmmni").unwrap(), "88\n");
 }
 
@@ -99,7 +99,7 @@ fn an_init_passes_on_exit_codes_and_start_errors() {
     pod.containers[0].argv = vec![owned("/bin/nonesuch")];
     let error = bed.rt().ensure(&pod).unwrap_err();
     assert!(error.message.contains("does not exist in the container"), "{}", error.message);
-    // With a terminal, whose foreground is the program's.
+    // With a terminal, the program must be in the foreground process group, so that it can read input.
     let mut pod = with_init(&bed, "read line; echo got $line; exit 3");
     pod.containers[0].terminal = true;
     pod.containers[0].stdin = true;

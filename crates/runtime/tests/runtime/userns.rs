@@ -1,4 +1,4 @@
-//! Root inside is an unprivileged user outside.
+//! Tests that root in a user namespace is an unprivileged user on the host.
 
 use crate::test_bed::{TestBed, request};
 use driver::runtime::MountRun;

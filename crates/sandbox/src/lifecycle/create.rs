@@ -1,4 +1,4 @@
-//! A sandbox as a value: making one, finding one, and running commands in it.
+//! The [`Sandbox`] handle: creates or opens a sandbox, and runs commands in it.
 
 use crate::{
     EXEC_COMMAND, INIT_COMMAND, OUTSIDE,
@@ -21,12 +21,12 @@ use std::{
     process::Command,
 };
 
-/// The name of the switch's control group and directory.
+/// The name of the switch's cgroup and directory.
 const SWITCH: &str = "switch";
-/// A console log longer than this, in bytes, is begun anew at power on.
+/// The maximum size of a console log in bytes. A longer log is discarded at power-on.
 const CONSOLE_MAX: u64 = 10 * 1024 * 1024;
 
-/// A sandbox. Cheap: everything it is, is on the disk and in the kernel, and each call looks there.
+/// A handle to a sandbox. It caches nothing: all state is on disk and in the kernel, and each call reads it from there.
 #[derive(Clone, Debug)]
 pub struct Sandbox {
     pub(crate) layout: Layout,
@@ -34,10 +34,10 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Makes a sandbox of `servers` servers, `s1` and on, each with only its first process, all connected.
+    /// Creates a sandbox with `servers` connected servers, named `s1` onwards. Each runs only its init process.
     ///
     /// # Errors
-    /// Also [`SandboxError::Exists`]; after any error nothing is left behind.
+    /// Fails with [`SandboxError::Exists`] if the name is taken. A failed creation leaves nothing behind.
     pub fn create(options: Options, servers: u16) -> Result<Self> {
         let sandbox = Self::from_options(options)?;
         if !(1..=MAX_SERVERS).contains(&servers) {
@@ -47,7 +47,7 @@ impl Sandbox {
         if sandbox.layout.dir.exists() {
             return Err(SandboxError::Exists(sandbox.layout.name));
         }
-        // Somebody may have removed the directory of a sandbox by hand, and left its processes.
+        // The user may have deleted an earlier sandbox's directory by hand and left its processes running.
         teardown::destroy(&sandbox.layout)?;
         if let Err(error) = sandbox.set_up(servers) {
             if let Err(also) = teardown::destroy(&sandbox.layout).and_then(|()| teardown::remove_lock(&sandbox.layout, lock)) {
@@ -58,7 +58,7 @@ impl Sandbox {
         Ok(sandbox)
     }
 
-    /// An existing sandbox, also a broken one.
+    /// Opens an existing sandbox, even a broken one.
     pub fn open(options: Options) -> Result<Self> {
         let sandbox = Self::from_options(options)?;
         if sandbox.layout.dir.is_dir() || Cgroups::find()?.exists(&sandbox.layout.cgroup) {
@@ -67,7 +67,7 @@ impl Sandbox {
         Err(SandboxError::NoSandbox { name: sandbox.layout.name, base: sandbox.layout.base })
     }
 
-    /// Every sandbox in this directory, by name.
+    /// Lists the sandboxes in `base_dir`, sorted by name.
     pub fn list(base_dir: &Path) -> Result<Vec<Info>> {
         state::list(base_dir)
     }
@@ -85,7 +85,7 @@ impl Sandbox {
         state.save(&self.layout)?;
         let switch = NetNamespace::for_process(ready.process)?;
         ready.resume()?;
-        // Their namespaces are made at the same time as the switch.
+        // Start the servers first, so that their namespaces are created while the switch is configured.
         let starting: Vec<_> = state.servers.iter().map(|s| self.start_init(&s.name)).collect::<Result<_>>()?;
         network::create_switch(&switch)?;
         let ready: Vec<(u16, Ready)> = (1..).zip(starting).map(|(i, s)| Ok((i, s.wait_until_ready()?))).collect::<Result<_>>()?;
@@ -106,7 +106,7 @@ impl Sandbox {
         daemon::start("the switch", command, open_log(&self.layout.dir.join("switch.log"))?)?.wait_until_ready()
     }
 
-    /// Starts the first process of a server: its directories, its control groups, its namespaces.
+    /// Starts a server's init process, and creates its directories, cgroups and namespaces.
     pub(crate) fn start_init(&self, server: &str) -> Result<Starting> {
         let (dir, group) = (self.layout.server(server), self.layout.group(server));
         for part in ["lib", "run"] {
@@ -120,14 +120,14 @@ impl Sandbox {
         daemon::start(&format!("server {server}"), command, open_log(&dir.join(CONSOLE_FILE))?)
     }
 
-    /// The control groups of the switch, which everything that runs on the underlay itself belongs to.
+    /// Returns the cgroup directories of the switch, which hold every process that runs on the underlay itself.
     pub(crate) fn switch_groups(&self) -> Result<Vec<PathBuf>> {
         Cgroups::find()?.create(&self.layout.group(SWITCH))
     }
 
-    /// A command that runs inside a server, or [`OUTSIDE`]: in its namespaces and control groups, with the caller's
-    /// environment, working directory, descriptors and terminal. Signals to it and its exit code go through; if it is killed,
-    /// so is what runs inside. `argv` is a program and its arguments.
+    /// Builds a command that runs `argv` in the namespaces and cgroups of a server, or of [`OUTSIDE`]. It keeps the caller's
+    /// environment, working directory, descriptors and terminal. Signals and the exit code are forwarded, and killing the command
+    /// also kills the program.
     pub fn command(&self, server: &str, argv: &[OsString]) -> Result<Command> {
         let state = State::load(&self.layout)?;
         let (how, process) = match server {
@@ -139,8 +139,8 @@ impl Sandbox {
         Ok(command)
     }
 
-    /// Writes down what a server starts at power on, as a program and its arguments; nothing if `argv` is empty.
-    /// Its output goes to `console.log` in the server's directory. It is not started again when it ends.
+    /// Stores the command that a server runs at power-on, or clears it if `argv` is empty. The command's output goes to
+    /// `console.log` in the server's directory. It is not restarted when it exits.
     pub fn set_boot(&self, server: &str, argv: &[OsString]) -> Result<()> {
         State::load(&self.layout)?.server(&self.layout, server)?;
         if argv.iter().any(|arg| arg.is_empty() || arg.as_bytes().contains(&b'\n')) {
@@ -159,32 +159,34 @@ impl Sandbox {
         fs::write(&path, text.as_bytes()).map_err(SandboxError::io(format!("write {}", path.display())))
     }
 
-    /// Starts now, in a server that is up, what it would start at power on; nothing happens if that runs already.
+    /// Starts the boot command of a running server now, unless that command is already running.
     pub fn boot(&self, server: &str) -> Result<()> {
         let init = State::load(&self.layout)?.server(&self.layout, server)?.running()?;
         init.signal(Signal::SIGUSR1);
         Ok(())
     }
 
-    /// Where that server's API socket is for programs outside of it.
+    /// Returns the path of a server's API socket on the machine.
     pub fn socket(&self, server: &str) -> PathBuf {
         let below = api::path::SOCKET.trim_start_matches("/run/");
         self.layout.server(server).join("run").join(below)
     }
 
-    /// A server's directory on the machine: `lib` (its `/var/lib/roost`), `run` (its `/run`), `console.log`, `boot`.
+    /// Returns a server's directory on the machine. It contains `lib` (the server's `/var/lib/roost`), `run` (its `/run`),
+    /// `console.log` and `boot`.
     pub fn server_dir(&self, server: &str) -> PathBuf {
         self.layout.server(server)
     }
 
-    /// Everything gone: processes, namespaces, links, control groups, files. Also from a half-made or crashed sandbox.
+    /// Removes the sandbox's processes, namespaces, links, cgroups and files. This also works on a partly created or crashed
+    /// sandbox.
     pub fn down(self) -> Result<()> {
         let lock: Lock = self.layout.lock()?;
         teardown::destroy(&self.layout)?;
         teardown::remove_lock(&self.layout, lock)
     }
 
-    /// Takes down the sandbox of this name if there is anything of it; fine if there is not.
+    /// Takes down the sandbox with this name. Succeeds if it does not exist.
     pub fn remove(options: Options) -> Result<()> {
         Self::from_options(options)?.down()
     }
@@ -199,7 +201,7 @@ fn create_dir(path: &Path) -> Result<()> {
     fs::create_dir_all(path).map_err(SandboxError::io(format!("make {}", path.display())))
 }
 
-/// Opens a log to append to; begins it anew if it has grown too long.
+/// Opens a log for appending. A log that has grown too long is discarded first.
 pub fn open_log(path: &Path) -> Result<File> {
     let long = fs::metadata(path).is_ok_and(|meta| meta.len() > CONSOLE_MAX);
     if long {

@@ -1,4 +1,4 @@
-//! A server's power switch.
+//! Powers sandbox servers off and on.
 
 use crate::{
     cgroup::Cgroups,
@@ -10,7 +10,8 @@ use crate::{
 use std::{fs, io, path::Path};
 
 impl Sandbox {
-    /// Power off: every process of the server dies at once and its cable is gone; its disk stays. Fine if it is off.
+    /// Powers a server off: kills all its processes at once and removes its link, but keeps its disk. Succeeds if the server is
+    /// already off.
     pub fn kill(&self, server: &str) -> Result<()> {
         let _lock = self.layout.lock()?;
         let mut state = State::load(&self.layout)?;
@@ -23,7 +24,8 @@ impl Sandbox {
         state.save(&self.layout)
     }
 
-    /// Power on again: same disk, same addresses, an empty `/run`, a whole cable, and its boot command.
+    /// Powers a server on and runs its boot command. It has the same disk and addresses as before, an empty `/run` and a link
+    /// without faults.
     pub fn start(&self, server: &str) -> Result<()> {
         let _lock = self.layout.lock()?;
         let mut state = State::load(&self.layout)?;
@@ -32,7 +34,7 @@ impl Sandbox {
             return Err(SandboxError::On(server.name));
         }
         let (_, switch) = self.switch(&state)?;
-        // It may have died by itself, which leaves more behind than a kill.
+        // Clean up first. A server that died by itself leaves its cgroups and link behind.
         self.power_off(&server)?;
         clear_dir(&self.layout.server(&server.name).join("run"))?;
         let ready = self.start_init(&server.name)?.wait_until_ready()?;
@@ -45,11 +47,11 @@ impl Sandbox {
         ready.resume()
     }
 
-    /// Leaves nothing of a running server.
+    /// Removes a server's processes, cgroups and link.
     fn power_off(&self, server: &Server) -> Result<()> {
         let (groups, group) = (Cgroups::find()?, self.layout.group(&server.name));
         groups.kill_inits(&group, server.init.as_slice())?;
-        // The kernel kills the rest with the first process; what is left after that is ours to kill.
+        // The kernel kills the other processes with the init process. Kill any that are still left.
         if !groups.wait_empty(&group) {
             groups.kill(&group)?;
         }
@@ -59,14 +61,14 @@ impl Sandbox {
 
     fn unplug(&self, server: &Server) -> Result<()> {
         let state = State::load(&self.layout)?;
-        // Without a switch there is no cable either.
+        // If the switch is gone, the link has gone with it.
         let Ok((_, switch)) = self.switch(&state) else { return Ok(()) };
         self.remove_relay(&switch, server)?;
         delete_link(&switch, &network::port(server.index))
     }
 }
 
-/// Removes a link that may have gone with the namespace at its other end, or may be about to.
+/// Deletes a link. Succeeds if the link has already disappeared with the namespace at its other end.
 pub fn delete_link(switch: &NetNamespace, link: &str) -> Result<()> {
     match switch.ip(&format!("link delete {link}")) {
         Err(SandboxError::Tool { stderr, .. }) if is_missing_device(&stderr) => Ok(()),
@@ -74,12 +76,12 @@ pub fn delete_link(switch: &NetNamespace, link: &str) -> Result<()> {
     }
 }
 
-/// What `ip` says when it looked for a device in vain, and what the kernel says when the device went after `ip` had found it.
+/// Whether the error output of `ip` means that the device is gone, either before `ip` looked it up or just afterwards.
 fn is_missing_device(stderr: &str) -> bool {
     stderr.contains("Cannot find device") || stderr.contains("No such device")
 }
 
-/// Removes what is in a directory, as a reboot does to `/run`.
+/// Removes the contents of a directory, as a reboot does to `/run`.
 fn clear_dir(dir: &Path) -> Result<()> {
     let failed = |e: io::Error| SandboxError::io(format!("empty {}", dir.display()))(e);
     for entry in fs::read_dir(dir).map_err(failed)? {

@@ -1,4 +1,4 @@
-//! Taking a sandbox down, from whatever state it is in.
+//! Tears down a sandbox, whatever state it is in.
 
 use crate::{
     cgroup::Cgroups,
@@ -13,14 +13,14 @@ use std::{
     time::Duration,
 };
 
-/// How often removing files is tried again while something still writes them.
+/// The number of attempts to remove a directory that a process may still be writing to.
 const MAX_REMOVE_ATTEMPTS: u32 = 5;
 
-/// Ends and removes everything of a sandbox but its lock. Nothing there is fine.
+/// Kills and removes everything of a sandbox except its lock. Succeeds if nothing is left.
 pub fn destroy(layout: &Layout) -> Result<()> {
     let groups = Cgroups::find()?;
-    // The first processes first: the kernel then kills all else in their servers. A state that cannot be read does not
-    // matter, because everything is found again by control group.
+    // Kill the init processes first, so that the kernel kills everything else in their servers. An unreadable state file does no
+    // harm, because all processes are also found by cgroup.
     if let Ok(state) = State::load(layout) {
         groups.kill_inits(&layout.cgroup, &state.processes().collect::<Vec<_>>())?;
     }
@@ -32,7 +32,7 @@ pub fn destroy(layout: &Layout) -> Result<()> {
     remove_dir(&layout.dir)
 }
 
-/// Removes the lock, and the base directory after the last sandbox.
+/// Removes the lock file, and the base directory if this was the last sandbox.
 pub fn remove_lock(layout: &Layout, lock: Lock) -> Result<()> {
     lock.remove()?;
     match fs::remove_dir(&layout.base) {
@@ -61,7 +61,8 @@ fn remove_dir(dir: &Path) -> Result<()> {
     last.map_or(Ok(()), |error| Err(SandboxError::io(format!("remove {}", dir.display()))(error)))
 }
 
-/// We mount nothing on the machine, but somebody may have mounted something below, and removing files must not follow it.
+/// Unmounts everything below `dir`, so that deleting it cannot reach into another file system. The sandbox mounts nothing there,
+/// but the user may have.
 fn unmount_below(dir: &Path) -> Result<()> {
     let table = fs::read_to_string("/proc/self/mountinfo").map_err(SandboxError::io("read /proc/self/mountinfo"))?;
     for point in mounts_below(&table, dir).into_iter().rev() {
@@ -70,13 +71,13 @@ fn unmount_below(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Mount points below a directory, in the order they were made.
+/// Returns the mount points below a directory, in the order in which they were mounted.
 fn mounts_below(mountinfo: &str, dir: &Path) -> Vec<PathBuf> {
     let points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4)).map(|point| PathBuf::from(unescape(point)));
     points.filter(|point| point.starts_with(dir)).collect()
 }
 
-/// Blanks and the like are written as three octal digits (proc(5), `mountinfo`).
+/// Decodes the octal escapes that `mountinfo` uses for whitespace and backslashes (proc(5)).
 fn unescape(text: &str) -> String {
     [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")].iter().fold(text.to_owned(), |t, (a, b)| t.replace(a, b))
 }

@@ -1,4 +1,4 @@
-//! Faults of a server's cable: cut, slow, healed. Each takes the place of the one before.
+//! Injects faults into a server's network link: cuts it, slows it down or heals it. Each fault replaces the previous one.
 
 use crate::{
     RELAY_COMMAND, daemon,
@@ -16,11 +16,11 @@ use crate::{
 };
 use std::{process::Command, time::Duration};
 
-/// How long a killed relay may take to die.
+/// The timeout for a killed relay to exit.
 const RELAY_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Sandbox {
-    /// Cuts a server's cable.
+    /// Disconnects a server from the switch.
     pub fn cut_link(&self, server: &str) -> Result<()> {
         self.change_link(server, |switch, server| {
             switch.ip(&format!("link set {} down", port(server.index)))?;
@@ -28,19 +28,19 @@ impl Sandbox {
         })
     }
 
-    /// Makes a server's cable as good as new.
+    /// Removes any fault from a server's link.
     pub fn heal_link(&self, server: &str) -> Result<()> {
         self.change_link(server, |_, _| Ok(Link::Whole))
     }
 
-    /// Slows a server's cable down: `delay` is what a round trip takes longer (half of it is added each way), and each frame
-    /// is lost with `loss_percent`, each way, so that a round trip is lost nearly twice as often. The kernel's netem does it
-    /// where there is one; otherwise a relay process of our own, with a random generator whose seed is logged.
+    /// Adds latency and packet loss to a server's link. `delay` is added to a round trip, half in each direction. `loss_percent`
+    /// applies to each direction, so a round trip is lost nearly twice as often. This uses the kernel's netem if available, and
+    /// otherwise a relay process whose random seed is logged.
     pub fn slow_link(&self, server: &str, delay: Duration, loss_percent: f32) -> Result<()> {
         if !(0.0..=100.0).contains(&loss_percent) {
             return Err(SandboxError::Loss(loss_percent));
         }
-        // 0 to 100 percent is 0 to a million per million.
+        // Convert the percentage to parts per million.
         let loss = (loss_percent * 10_000.0).round() as u32;
         self.change_link(server, |switch, server| {
             let inside = NetNamespace::for_process(server.running()?)?;
@@ -56,7 +56,7 @@ impl Sandbox {
         })
     }
 
-    /// Heals the cable, then does something to it.
+    /// Heals a server's link, applies `change` to it and records the result. If `change` fails, the link is healed again.
     fn change_link(&self, server: &str, change: impl FnOnce(&NetNamespace, &Server) -> Result<Link>) -> Result<()> {
         let _lock = self.layout.lock()?;
         let mut state = State::load(&self.layout)?;
@@ -78,11 +78,11 @@ impl Sandbox {
         state.save(&self.layout)
     }
 
-    /// A whole cable again, whatever was done to it.
+    /// Removes every fault from a server's link and reconnects it to the switch.
     fn reset_link(&self, switch: &NetNamespace, server: &Server) -> Result<()> {
         self.remove_relay(switch, server)?;
         let (inside, port) = (NetNamespace::for_process(server.running()?)?, port(server.index));
-        // Neither has a queue of ours unless the kernel has netem: then there is none to delete.
+        // Ignore errors: there is no qdisc to delete unless netem was in use.
         let _ = switch.tc(&format!("qdisc delete dev {port} root"));
         let _ = inside.tc(&format!("qdisc delete dev {UPLINK} root netem"));
         offload::set(&inside, UPLINK, true)?;
@@ -90,11 +90,12 @@ impl Sandbox {
         network::plug(switch, &port)
     }
 
-    /// Puts a relay between the server's port and the switch: port | relay | legs `r` and `q`, a cable of their own | switch.
+    /// Inserts a relay process between the server's port and the switch. The relay copies frames between the port and `r<N>`, a
+    /// new veth whose peer `q<N>` is plugged into the switch.
     fn insert_relay(&self, switch: &NetNamespace, inside: &NetNamespace, server: &Server, settings: Settings) -> Result<Process> {
         let (port, near, far) = (port(server.index), near_leg(server), far_leg(server));
         switch.ip(&format!("link add {near} type veth peer name {far}"))?;
-        // The switch itself must not answer what passes through.
+        // Disable ARP, so that the switch's namespace does not answer frames that only pass through.
         switch.ip(&format!("link set {port} nomaster arp off promisc on"))?;
         switch.ip(&format!("link set {near} arp off promisc on up"))?;
         offload::set(inside, UPLINK, false)?;
@@ -111,7 +112,7 @@ impl Sandbox {
         ready.resume().map(|()| process)
     }
 
-    /// Takes the relay out, if there is one; the cable is then in nothing.
+    /// Removes the relay, if there is one. The server's port then stays unplugged from the switch.
     pub(crate) fn remove_relay(&self, switch: &NetNamespace, server: &Server) -> Result<()> {
         if let Link::Slow { relay: Some(relay), .. } = server.link {
             relay.kill(RELAY_KILL_TIMEOUT)?;
@@ -128,7 +129,7 @@ fn far_leg(server: &Server) -> String {
     format!("q{}", server.index)
 }
 
-/// Slows one end of a cable down, with the kernel's own means.
+/// Adds delay and loss to one end of a link with the kernel's netem qdisc.
 fn netem(end: &NetNamespace, link: &str, each_way: Duration, loss: u32) -> Result<()> {
     end.tc(&netem_args(link, each_way, loss))
 }

@@ -1,4 +1,4 @@
-//! The underlay: a switch in a network namespace of its own, and a cable to each server.
+//! The sandbox's underlay network: a bridge that acts as the switch in its own namespace, and a veth pair to each server.
 
 pub mod faults;
 pub mod offload;
@@ -18,9 +18,9 @@ use std::{
 
 /// The switch's bridge.
 const BRIDGE: &str = "ul0";
-/// The switch's own address, with its prefix: where `outside` speaks from, and every server's default route.
+/// The switch's own address. It is the source address of the pseudo server `outside`, and every server's default gateway.
 const GATEWAY: &str = "10.200.0.254";
-/// A server's end of its cable.
+/// The name of a server's interface on the underlay.
 pub const UPLINK: &str = "eth0";
 
 /// A network namespace that commands can be run in.
@@ -29,7 +29,7 @@ pub struct NetNamespace {
 }
 
 impl NetNamespace {
-    /// The network of this process.
+    /// Opens the network namespace of `process`.
     pub fn for_process(process: Process) -> Result<Self> {
         let path = format!("/proc/{}/ns/net", process.pid);
         let namespace = File::open(&path).map_err(SandboxError::io(format!("open {path}")))?;
@@ -39,7 +39,7 @@ impl NetNamespace {
         Err(SandboxError::Start { what: format!("process {}", process.pid), why: "it has ended".to_owned() })
     }
 
-    /// Makes a command run in here.
+    /// Configures `command` to run in this namespace.
     pub fn enter(&self, command: &mut Command) -> Result<()> {
         let namespace = self.namespace.try_clone().map_err(SandboxError::io("copy a descriptor"))?;
         // SAFETY: setns(2) is one system call, and allowed between fork and exec.
@@ -47,7 +47,7 @@ impl NetNamespace {
         Ok(())
     }
 
-    /// Does something in here, on a thread of its own: a network namespace is a thread's, not a process's.
+    /// Runs `work` in this namespace. It uses a new thread, because entering a network namespace affects only the calling thread.
     pub fn run_inside<T: Send>(&self, work: impl FnOnce() -> std::io::Result<T> + Send) -> Result<T> {
         let inside = || {
             setns(self.namespace.as_fd(), CloneFlags::CLONE_NEWNET)?;
@@ -58,12 +58,12 @@ impl NetNamespace {
             .map_err(SandboxError::io("work in another network namespace"))
     }
 
-    /// `ip` with these words, in here.
+    /// Runs `ip` in this namespace with space-separated arguments.
     pub fn ip(&self, words: &str) -> Result<()> {
         self.run("ip", words)
     }
 
-    /// `tc` with these words, in here.
+    /// Runs `tc` in this namespace with space-separated arguments.
     pub fn tc(&self, words: &str) -> Result<()> {
         self.run("tc", words)
     }
@@ -81,12 +81,13 @@ impl NetNamespace {
     }
 }
 
-/// The port of the switch that this server's cable is in.
+/// Returns the name of the switch port for the server with this index.
 pub fn port(index: u16) -> String {
     format!("p{index}")
 }
 
-/// Makes the switch. Without multicast snooping, which would drop what nobody has asked for yet.
+/// Creates the switch's bridge. Multicast snooping is off, because it would drop traffic for groups that no server has joined
+/// yet.
 pub fn create_switch(switch: &NetNamespace) -> Result<()> {
     switch.ip("link set lo up")?;
     switch.ip(&format!("link add {BRIDGE} type bridge stp_state 0 mcast_snooping 0"))?;
@@ -94,7 +95,7 @@ pub fn create_switch(switch: &NetNamespace) -> Result<()> {
     switch.ip(&format!("link set {BRIDGE} up"))
 }
 
-/// Lays a server's cable and gives it its address.
+/// Connects a server to the switch with a veth pair, and configures its address and default route.
 pub fn connect(switch: &NetNamespace, server: Process, index: u16) -> Result<()> {
     let (port, mac) = (port(index), hardware_address(index));
     switch.ip(&format!("link add {port} type veth peer name {UPLINK} address {mac} netns {}", server.pid))?;
@@ -106,7 +107,7 @@ pub fn connect(switch: &NetNamespace, server: Process, index: u16) -> Result<()>
     inside.ip(&format!("route add default via {GATEWAY}"))
 }
 
-/// Puts a link into the switch.
+/// Attaches a link to the switch and sets it up.
 pub fn plug(switch: &NetNamespace, link: &str) -> Result<()> {
     switch.ip(&format!("link set {link} master {BRIDGE} up"))
 }

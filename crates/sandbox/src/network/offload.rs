@@ -1,5 +1,5 @@
-//! Checksum offload of a link. A frame on a virtual cable normally carries no checksum and may be 64 KiB long, because nothing
-//! can happen to it; a relay that reads frames needs them as they would be on a real cable.
+//! Switches a link's checksum offload on or off. Frames on a veth pair normally have no checksum and may be 64 KiB long, because
+//! they cannot be corrupted. A relay that copies frames needs them as they would be on a physical link.
 
 use crate::{error::Result, network::NetNamespace};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
@@ -8,7 +8,8 @@ use std::{
     os::fd::{AsRawFd, OwnedFd},
 };
 
-/// `ETHTOOL_STXCSUM` (linux/ethtool.h). Without it the kernel segments before it sends, too (`harmonize_features`).
+/// `ETHTOOL_STXCSUM` (linux/ethtool.h). With checksum offload off, the kernel also segments packets before it sends them
+/// (`harmonize_features`).
 const SET_TX_CHECKSUM: u32 = 0x17;
 /// `SIOCETHTOOL` (linux/sockios.h).
 const SIOCETHTOOL: libc::c_ulong = 0x8946;
@@ -20,7 +21,7 @@ struct Value {
     data: u32,
 }
 
-/// Leaves checksums and segmentation to the link, or does them before.
+/// Enables or disables checksum and segmentation offload on a link.
 pub fn set(network: &NetNamespace, link: &str, on: bool) -> Result<()> {
     network.run_inside(|| set_in_current_namespace(link, on))
 }

@@ -1,5 +1,5 @@
-//! A cable that is slow and loses frames, for kernels without netem: reads each frame at one link, holds it back, and sends it
-//! at the other, both ways.
+//! Emulates a slow, lossy link on kernels without netem. The relay reads each frame from one interface, delays it and sends it on
+//! the other, in both directions.
 
 use crate::daemon;
 use nix::{
@@ -18,34 +18,34 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Frames on their way at once in one direction; more are lost, as on any cable.
+/// The maximum number of delayed frames in each direction. Further frames are dropped.
 pub const QUEUE_MAX: usize = 16_384;
-/// Frames read before sending is looked at again.
+/// The maximum number of frames that are read before the relay checks for frames to send.
 const BATCH: usize = 256;
-/// Longest frame: without segmentation offload no link sends more.
+/// The maximum frame size in bytes. No link sends longer frames while segmentation offload is off.
 const FRAME_MAX: usize = 65_536 + 64;
-/// Bytes the kernel keeps for us while we do not read.
+/// The size of the socket's receive buffer in bytes.
 const KERNEL_BUFFER: usize = 8 * 1024 * 1024;
-/// `PACKET_IGNORE_OUTGOING` (linux/if_packet.h): what we send ourselves must not come back to us.
+/// `PACKET_IGNORE_OUTGOING` (linux/if_packet.h), which stops the relay from receiving the frames that it sends.
 const IGNORE_OUTGOING: libc::c_int = 23;
 
-/// How bad the cable is.
+/// The delay and loss of an emulated link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     each_way: Duration,
-    /// Lost frames per million, each way.
+    /// The frames lost per million, in each direction.
     loss: u32,
-    /// Where the random generator begins.
+    /// The seed of the random generator that decides which frames are lost.
     pub seed: u64,
 }
 
 impl Settings {
-    /// Delay each way, lost frames per million each way, seed.
+    /// Creates settings from the delay and the frames lost per million, both per direction.
     pub const fn new(each_way: Duration, loss: u32, seed: u64) -> Self {
         Self { each_way, loss, seed }
     }
 
-    /// As arguments of the relay's command line.
+    /// Formats the settings as the relay's command-line arguments.
     pub fn to_args(self) -> [String; 3] {
         [self.each_way.as_micros().to_string(), self.loss.to_string(), self.seed.to_string()]
     }
@@ -56,8 +56,8 @@ impl Settings {
     }
 }
 
-/// `sandbox-relay LINK LINK MICROSECONDS LOST-PER-MILLION SEED`: carries frames between two links of its network namespace.
-/// `args` are those after the subcommand. Must be called before any thread is started.
+/// The entry point of `sandbox-relay LINK LINK MICROSECONDS LOST-PER-MILLION SEED`, which forwards frames between two links in
+/// its network namespace. `args` are the arguments after the subcommand. Must be called before any thread is started.
 pub fn relay_main(args: Vec<OsString>) -> ExitCode {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let (links, rest) = args.split_at(args.len().min(2));
@@ -83,7 +83,7 @@ fn run_relay(one: &str, other: &str, settings: Settings) -> io::Result<()> {
     forward_frames(&one_socket, &other_socket, settings)
 }
 
-/// A socket for every frame that comes in at a link.
+/// Opens a packet socket that receives every frame that arrives on `link`.
 fn open(link: &str) -> io::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let socket = socket(AddressFamily::Packet, SockType::Raw, flags, SockProtocol::EthAll)?;
@@ -95,7 +95,7 @@ fn open(link: &str) -> io::Result<OwnedFd> {
         return Err(io::Error::last_os_error());
     }
     bind(&socket, link)?;
-    // What came in at other links before that is not for us.
+    // Discard the frames from other links that arrived before the socket was bound.
     let mut buffer = [0; 64];
     for _ in 0..QUEUE_MAX {
         if recv(socket.as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC).is_err() {
@@ -139,7 +139,7 @@ fn forward_frames(one: &OwnedFd, other: &OwnedFd, settings: Settings) -> io::Res
     }
 }
 
-/// One direction of the cable.
+/// One direction of the emulated link.
 struct Direction<'a> {
     from: &'a OwnedFd,
     to: &'a OwnedFd,
@@ -151,7 +151,7 @@ impl<'a> Direction<'a> {
         Self { from, to, queue: DelayQueue { settings, frames: VecDeque::new() } }
     }
 
-    /// Sends what is due. A frame the kernel does not take (its link is down, its queue full) is lost.
+    /// Sends the frames that are due. A frame is dropped if the kernel rejects it because the link is down or its queue is full.
     fn send(&mut self, now: Instant) {
         while let Some(frame) = self.queue.pop_due(now) {
             let _ = send(self.to.as_raw_fd(), &frame, MsgFlags::empty());
@@ -163,7 +163,7 @@ impl<'a> Direction<'a> {
         for _ in 0..BATCH {
             match recv(self.from.as_raw_fd(), buffer, MsgFlags::empty()) {
                 Ok(size) => self.queue.push(buffer.get(..size).unwrap_or_default(), base::env::instant(), rng),
-                // A link that is down says so once, then is silent.
+                // A link that goes down returns `ENETDOWN` once, and then delivers no frames.
                 Err(Errno::EAGAIN | Errno::EINTR | Errno::ENETDOWN) => return Ok(()),
                 Err(error) => return Err(error.into()),
             }
@@ -172,7 +172,7 @@ impl<'a> Direction<'a> {
     }
 }
 
-/// Frames on their way. The delay is the same for all, so the first in is the first out.
+/// A queue of delayed frames. All have the same delay, so they leave in the order in which they arrived.
 struct DelayQueue {
     settings: Settings,
     frames: VecDeque<(Instant, Vec<u8>)>,
@@ -195,7 +195,8 @@ impl DelayQueue {
     }
 }
 
-/// SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014): small, and the same from a seed.
+/// The SplitMix64 generator (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014). It is small, and
+/// reproducible from a seed.
 struct SplitMix64(u64);
 
 impl SplitMix64 {
@@ -206,7 +207,7 @@ impl SplitMix64 {
         z ^ (z >> 31)
     }
 
-    /// True so many times in a million.
+    /// Returns true with a probability of `per_million` in a million.
     fn chance(&mut self, per_million: u32) -> bool {
         self.next_u64() % 1_000_000 < u64::from(per_million)
     }

@@ -1,4 +1,5 @@
-//! Runs a command inside a server: enters its namespaces and control groups, and is its stand-in outside.
+//! Runs a command inside a sandbox server. The command enters the server's namespaces and cgroups, while its parent stays outside
+//! and forwards signals and the exit code.
 
 use crate::{cgroup, error::SandboxError, process::Process};
 use nix::{
@@ -18,26 +19,27 @@ use std::{
     process::{Command, ExitCode},
 };
 
-/// Exit code when the program is there but cannot be run (POSIX shell, 2.8.2).
+/// The exit code for a program that exists but cannot be run (POSIX shell, 2.8.2).
 const CANNOT_RUN: u8 = 126;
-/// Exit code when there is no such program.
+/// The exit code for a program that does not exist.
 const NOT_FOUND: u8 = 127;
-/// What is added to the number of the signal that ended the program.
+/// The offset that is added to a signal's number to form the exit code of a killed program.
 const SIGNAL_EXIT_BASE: i32 = 128;
-/// Signals that go through to the program.
+/// The signals that are forwarded to the program.
 const FORWARDED: [Signal; 7] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGWINCH];
 
-/// What to run, and where.
+/// The parsed arguments of `sandbox-exec`: the program, and the process whose namespaces it enters.
 struct ExecArgs {
     target: Process,
     all: bool,
     argv: Vec<OsString>,
 }
 
-/// `sandbox-exec all|net PID START -- PROGRAM ARGUMENTS…`: runs a program in all namespaces of the process that has this
-/// number and start time, or in its network only; in its control groups both times. Terminal, signals and exit code go
-/// through; 126 and 127 as a shell's. `args` are those after the subcommand. Must be called before any thread is started.
+/// The entry point of `sandbox-exec all|net PID START -- PROGRAM ARGUMENTS…`. Runs a program in the cgroups of the process with
+/// this pid and start time, and in all its namespaces or only its network namespace. The terminal, signals and exit code are
+/// forwarded, and 126 and 127 mean the same as in a shell. `args` are the arguments after the subcommand. Must be called before
+/// any thread is started.
 pub fn exec_main(args: Vec<OsString>) -> ExitCode {
     let Some(order) = parse(args) else {
         return report_failure("usage: sandbox-exec all|net PID START -- PROGRAM ARGUMENTS…", CANNOT_RUN);
@@ -73,7 +75,7 @@ fn run(order: &ExecArgs) -> Result<ExitCode, String> {
         enter(&handle, &groups, CloneFlags::CLONE_NEWNET)?;
         return Ok(exec_program(&order.argv));
     }
-    // Process numbers are a matter of children: hence a child, and this process as its stand-in.
+    // A PID namespace applies only to children. So fork, and let this process act as the child's proxy.
     setns(&handle, CloneFlags::CLONE_NEWPID).map_err(|e| format!("enter the server's process numbers: {e}"))?;
     let terminal = Terminal::find();
     let original_mask = block_signals().map_err(|e| format!("block signals: {e}"))?;
@@ -86,7 +88,7 @@ fn run(order: &ExecArgs) -> Result<ExitCode, String> {
         }
         ForkResult::Parent { child } => {
             drop(alive);
-            // Both sides do this, because either may be first.
+            // Both parent and child set the process group, because either may run first.
             let _ = setpgid(child, child);
             let code = supervise_child(child, terminal);
             drop(hold);
@@ -95,7 +97,7 @@ fn run(order: &ExecArgs) -> Result<ExitCode, String> {
     }
 }
 
-/// What the child needs.
+/// The inputs of the child process that enters the server.
 struct ChildContext<'a> {
     order: &'a ExecArgs,
     handle: &'a OwnedFd,
@@ -124,7 +126,7 @@ fn prepare(context: &ChildContext) -> Result<(), String> {
         | CloneFlags::CLONE_NEWIPC
         | CloneFlags::CLONE_NEWCGROUP;
     enter(context.handle, context.groups, spaces)?;
-    // The directory of the caller if the server has it too; entering the mounts has led to `/`.
+    // Entering the mount namespace reset the working directory to `/`. Restore the caller's if it exists in the server too.
     directory.filter(|dir| dir.is_dir()).and_then(|dir| std::env::set_current_dir(dir).ok());
     if let Some(terminal) = &context.terminal {
         terminal.set_foreground(getpgrp());
@@ -132,7 +134,7 @@ fn prepare(context: &ChildContext) -> Result<(), String> {
     context.original_mask.thread_set_mask().map_err(|e| format!("unblock signals: {e}"))
 }
 
-/// The caller may have been killed before the tie to it was made.
+/// Fails if the parent has exited, which may have happened before the parent-death signal was set.
 fn check_parent_alive(alive: &OwnedFd) -> Result<(), String> {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     use std::os::fd::AsFd;
@@ -157,14 +159,14 @@ fn exec_program(argv: &[OsString]) -> ExitCode {
     report_failure(&format!("run {}: {error}", Path::new(program).display()), code)
 }
 
-/// The control groups a process is in, as directories of the hierarchies this process sees.
+/// Returns the directories of a process's cgroups, in the hierarchies that are mounted here.
 fn groups_of(pid: i32) -> Result<Vec<PathBuf>, SandboxError> {
     let path = format!("/proc/{pid}/cgroup");
     let text = fs::read_to_string(&path).map_err(SandboxError::io(format!("read {path}")))?;
     Ok(join_paths(&cgroup::hierarchies()?, &text))
 }
 
-/// Matches lines `number:controllers:path` (cgroups(7)) with hierarchies.
+/// Resolves the lines `number:controllers:path` (cgroups(7)) to directories in the matching hierarchies.
 fn join_paths(hierarchies: &[cgroup::Hierarchy], groups: &str) -> Vec<PathBuf> {
     let line = |line: &str| {
         let mut parts = line.splitn(3, ':').skip(1);
@@ -175,7 +177,7 @@ fn join_paths(hierarchies: &[cgroup::Hierarchy], groups: &str) -> Vec<PathBuf> {
     groups.lines().filter_map(line).collect()
 }
 
-/// The terminal, if this command has the use of it.
+/// The controlling terminal, which is used only if this process is in its foreground process group.
 #[derive(Clone, Copy)]
 struct Terminal {
     own: Pid,
@@ -187,18 +189,19 @@ impl Terminal {
         (tcgetpgrp(io::stdin()).ok()? == own).then_some(Self { own })
     }
 
-    /// Hands the terminal over. Who is not in front is stopped for that, unless it ignores or blocks the signal.
+    /// Makes `group` the terminal's foreground process group. A caller in the background is stopped by `SIGTTOU` unless it
+    /// ignores or blocks that signal.
     fn set_foreground(self, group: Pid) {
         let _ = tcsetpgrp(io::stdin(), group);
     }
 }
 
-/// Blocks what this process waits for; the mask from before.
+/// Blocks the signals that this process waits for, and `SIGTTOU`. Returns the previous mask.
 fn block_signals() -> nix::Result<SigSet> {
     let mut set = SigSet::from_iter(FORWARDED);
     set.add(Signal::SIGCHLD);
     set.add(Signal::SIGTTOU);
-    // A child's end is only told to those who do not ignore it, and whoever started us may have.
+    // Reset `SIGCHLD`. The parent may have left it ignored, and the child's exit would then not be reported.
     let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
     // SAFETY: the default action runs no code of ours.
     unsafe { sigaction(Signal::SIGCHLD, &default)? };
@@ -207,7 +210,7 @@ fn block_signals() -> nix::Result<SigSet> {
     Ok(before)
 }
 
-/// Passes signals on and waits; the child's exit code.
+/// Forwards signals to the child until it exits, and returns its exit code.
 fn supervise_child(child: Pid, terminal: Option<Terminal>) -> Result<ExitCode, String> {
     let mut awaited = SigSet::from_iter(FORWARDED);
     awaited.add(Signal::SIGCHLD);
@@ -223,7 +226,8 @@ fn supervise_child(child: Pid, terminal: Option<Terminal>) -> Result<ExitCode, S
     }
 }
 
-/// Looks what the child has come to: an exit code, or a pause that the caller's shell has to know of.
+/// Handles a change in the child's state. Returns its exit code if it has exited. If it was suspended, suspends this process too,
+/// so that the caller's shell notices.
 fn poll_child(child: Pid, terminal: Option<Terminal>) -> Result<Option<ExitCode>, String> {
     let status = waitpid(child, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)).map_err(|e| format!("wait: {e}"))?;
     let code = match status {
@@ -243,7 +247,8 @@ fn poll_child(child: Pid, terminal: Option<Terminal>) -> Result<Option<ExitCode>
     Ok(Some(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))))
 }
 
-/// The program was stopped at the terminal (Ctrl-Z): stops everything that stands for it, then goes on with it.
+/// Handles Ctrl-Z: takes back the terminal and stops this process group. Once that is continued, resumes the child in the
+/// foreground.
 fn suspend_with_child(child: Pid, terminal: Terminal) {
     terminal.set_foreground(terminal.own);
     let _ = kill(Pid::from_raw(0), Signal::SIGSTOP);

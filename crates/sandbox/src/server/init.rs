@@ -1,4 +1,4 @@
-//! The first process of a server, and the process that holds the switch.
+//! The init process of a sandbox server, and the process that holds the switch's network namespace.
 
 use crate::{cgroup, daemon, server::mounts};
 use nix::{
@@ -22,18 +22,18 @@ use std::{
     process::{Command, ExitCode, Stdio},
 };
 
-/// The file with the command to start at power on, one argument a line.
+/// The file with the command to run at power-on, with one argument per line.
 pub const BOOT_FILE: &str = "boot";
 /// The file that the boot command's output goes to.
 pub const CONSOLE_FILE: &str = "console.log";
-/// The longest boot file.
+/// The maximum size of the boot file in bytes.
 const BOOT_MAX: u64 = 64 * 1024;
-/// What the boot command finds programs with, if whoever made the sandbox had no PATH.
+/// The `PATH` of the boot command, if the process that created the sandbox had none.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// `sandbox-init switch` holds the underlay's network namespace; `sandbox-init server DIR NAME [LEAF]` is the first process of
-/// the server NAME that lies in DIR; LEAF is the v2 control group to keep its own processes in. `args` are those after the
-/// subcommand. Must be called before any thread is started.
+/// The entry point of `sandbox-init`. `sandbox-init switch` holds the underlay's network namespace.
+/// `sandbox-init server DIR NAME [LEAF]` is the init process of the server NAME with the directory DIR, and LEAF is the v2 cgroup
+/// for the server's own processes. `args` are the arguments after the subcommand. Must be called before any thread is started.
 pub fn init_main(args: Vec<OsString>) -> ExitCode {
     let word = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match (word, args.get(1), args.get(2)) {
@@ -47,7 +47,7 @@ fn run_switch() -> ExitCode {
     if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
         return daemon::report_error(&format!("make a network namespace: {error}"));
     }
-    // The underlay speaks IPv4 only; a kernel without IPv6 has no such files.
+    // The underlay uses only IPv4. Errors are ignored, because a kernel without IPv6 lacks these files.
     for which in ["all", "default"] {
         let _ = fs::write(format!("/proc/sys/net/ipv6/conf/{which}/disable_ipv6"), "1");
     }
@@ -62,7 +62,7 @@ fn run_switch() -> ExitCode {
 }
 
 fn run_server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {
-    // Looked for first: in the new namespaces the machine's mounts of them have no root any more.
+    // List the hierarchies first. In the new cgroup namespace, the machine's mounts no longer show `/` as their root.
     let hierarchies = match cgroup::hierarchies() {
         Ok(hierarchies) => hierarchies,
         Err(error) => return daemon::report_error(&error.to_string()),
@@ -76,7 +76,8 @@ fn run_server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {
     })
 }
 
-/// Leaves the machine's namespaces, its network excepted. The process numbers and the control groups seen as root begin with this process's child.
+/// Leaves all of the machine's namespaces except its network namespace. The current cgroup becomes the root, and the new PID
+/// namespace starts with this process's child.
 fn unshare_namespaces(leaf: Option<&Path>) -> Result<(), String> {
     let spaces = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
@@ -87,7 +88,7 @@ fn unshare_namespaces(leaf: Option<&Path>) -> Result<(), String> {
     leaf.map_or(Ok(()), enter_leaf)
 }
 
-/// A v2 group with processes of its own cannot limit groups below it, so the server's own processes go into a leaf.
+/// Moves this process into a leaf cgroup, because a v2 cgroup that contains processes cannot enable controllers for its children.
 fn enter_leaf(leaf: &Path) -> Result<(), String> {
     let failed = |error: io::Error| format!("enter control group {}: {error}", leaf.display());
     match fs::create_dir(leaf) {
@@ -100,7 +101,8 @@ fn enter_leaf(leaf: &Path) -> Result<(), String> {
 }
 
 fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result<ExitCode, String> {
-    // Blocked signals wait for us instead of being lost, which is the rule for a first process without handlers.
+    // Block the signals so that they stay pending. The kernel would otherwise discard signals for which an init process has no
+    // handler.
     let signals = SigSet::from_iter([Signal::SIGCHLD, Signal::SIGUSR1]);
     signals.thread_block().map_err(|e| format!("block signals: {e}"))?;
     let home = ServerDir::open(dir).map_err(|e| format!("open {}: {e}", dir.display()))?;
@@ -115,14 +117,14 @@ fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result
     Ok(run_init_loop(&home, &signals))
 }
 
-/// Leaves the machine's network; the way back to it, for what a server fetches from outside (package sources).
+/// Moves to a new network namespace. Returns the machine's, which the server uses for external downloads such as packages.
 fn leave_network() -> Result<OwnedFd, String> {
     let outer = File::open("/proc/self/ns/net").map_err(|e| format!("open the machine's network namespace: {e}"))?;
     unshare(CloneFlags::CLONE_NEWNET).map_err(|e| format!("make a network namespace: {e}"))?;
     Ok(outer.into())
 }
 
-/// Reaps orphans for ever, and starts the boot command now and at each SIGUSR1.
+/// Runs the init loop: reaps orphans, and starts the boot command now and on every `SIGUSR1`.
 fn run_init_loop(home: &ServerDir, signals: &SigSet) -> ExitCode {
     let mut boot = home.boot(None);
     loop {
@@ -134,7 +136,7 @@ fn run_init_loop(home: &ServerDir, signals: &SigSet) -> ExitCode {
     }
 }
 
-/// Reaps all that have ended; the boot command's number as long as it runs.
+/// Reaps all exited children. Returns the boot command's pid if that is still running.
 fn reap(home: &ServerDir, mut boot: Option<i32>) -> Option<i32> {
     loop {
         match waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
@@ -148,7 +150,7 @@ fn reap(home: &ServerDir, mut boot: Option<i32>) -> Option<i32> {
     }
 }
 
-/// The server's directory on the machine, as seen from inside, where its path may be hidden.
+/// Open handles to the server's directory and console log, which stay usable when the server's mounts hide their paths.
 struct ServerDir {
     console: File,
     directory: File,
@@ -164,7 +166,7 @@ impl ServerDir {
         let _ = writeln!(&self.console, "[{} sandbox-init] {text}", base::env::now_millis());
     }
 
-    /// Starts the boot command unless it runs, or there is none.
+    /// Starts the boot command, unless it is already running or none is set. Returns its pid.
     fn boot(&self, running: Option<i32>) -> Option<i32> {
         if running.is_some() {
             return running;
@@ -185,12 +187,12 @@ impl ServerDir {
         if std::env::var_os("PATH").is_none() {
             command.env("PATH", DEFAULT_PATH);
         }
-        // SAFETY: two system calls that are allowed between fork and exec.
+        // SAFETY: the closure makes only two system calls, both of which are allowed between fork and exec.
         unsafe { command.pre_exec(|| nix::unistd::setsid().and(SigSet::empty().thread_set_mask()).map_err(Into::into)) };
         Ok(command.spawn()?.id().cast_signed())
     }
 
-    /// The command in the boot file.
+    /// Reads the command from the boot file, or returns `None` if the file does not exist.
     fn command(&self) -> io::Result<Option<Vec<OsString>>> {
         use nix::{fcntl::OFlag, sys::stat::Mode};
         let file = match nix::fcntl::openat(&self.directory, BOOT_FILE, OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty()) {

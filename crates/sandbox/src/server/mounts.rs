@@ -1,4 +1,4 @@
-//! The file system as a server sees it: the machine's, with the places of its own laid over it.
+//! Sets up a server's mounts: the machine's file system, with the server's own directories mounted over it.
 
 use crate::cgroup::Hierarchy;
 use api::path::OUTER_NETWORK;
@@ -16,10 +16,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where hierarchies are mounted (file-hierarchy(7)).
+/// The directory where cgroup hierarchies are mounted (file-hierarchy(7)).
 const CGROUP_DIR: &str = "/sys/fs/cgroup";
 
-/// A mount to make.
+/// The arguments of one `mount` call.
 struct MountSpec<'a> {
     source: &'a str,
     target: &'a Path,
@@ -29,7 +29,7 @@ struct MountSpec<'a> {
 }
 
 impl<'a> MountSpec<'a> {
-    /// A fresh file system of this kind.
+    /// Describes a new file system of the type `kind` at `target`, with `nosuid` and `nodev`.
     fn fresh(kind: &'a str, target: &'a str) -> Self {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         Self { source: kind, target: Path::new(target), kind: Some(kind), flags, data: None }
@@ -41,11 +41,11 @@ impl<'a> MountSpec<'a> {
     }
 }
 
-/// Lays a server's own places over the machine's, in a mount namespace of its own; `hierarchies` and the network namespace
-/// `outer` are the machine's.
+/// Mounts a server's own directories over the machine's. The caller must be in the server's mount namespace. `hierarchies` and
+/// the network namespace `outer` are the machine's.
 pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<(), String> {
     let links = links_in(Path::new(CGROUP_DIR));
-    // Opened first: their paths are hidden by what comes.
+    // Open these directories first, because the following mounts hide their paths.
     let (lib, run) = (open(&dir.join("lib"))?, open(&dir.join("run"))?);
     let private = MountSpec {
         source: "none",
@@ -70,8 +70,8 @@ pub fn set_up(dir: &Path, hierarchies: &[Hierarchy], outer: &OwnedFd) -> Result<
     Ok(())
 }
 
-/// A throw-away layer over `/var/lib`: the mount point of the disk then belongs to this server, so that it need not exist on
-/// the machine, and nothing the machine removes (an empty `/var/lib/roost`) unmounts the disk of a running server.
+/// Mounts a temporary overlay on `/var/lib`, so that the mount point of the server's disk belongs to the server. It then need not
+/// exist on the machine, and removing `/var/lib/roost` there cannot unmount the disk of a running server.
 fn overlay_var_lib() -> Result<(), String> {
     MountSpec { data: Some("mode=755"), ..MountSpec::fresh("tmpfs", "/run") }.apply()?;
     let disk = format!("/run/upper/{}", api::path::STATE_DIR.trim_start_matches("/var/lib/"));
@@ -80,11 +80,11 @@ fn overlay_var_lib() -> Result<(), String> {
     }
     let data = "lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work";
     MountSpec { flags: MsFlags::empty(), data: Some(data), ..MountSpec::fresh("overlay", "/var/lib") }.apply()?;
-    // The layer keeps its own hold on the file system below.
+    // The overlay keeps its own reference to the tmpfs, so that can be unmounted.
     umount2("/run", MntFlags::MNT_DETACH).map_err(|e| format!("unmount /run: {e}"))
 }
 
-/// Every hierarchy of the machine, seen from this server's group as its root.
+/// Mounts every cgroup hierarchy of the machine again, with this server's cgroup as its root.
 fn mount_hierarchies(hierarchies: &[Hierarchy]) -> Result<(), String> {
     if !hierarchies.iter().any(|hierarchy| hierarchy.mount == Path::new(CGROUP_DIR)) {
         MountSpec { data: Some("mode=755"), ..MountSpec::fresh("tmpfs", CGROUP_DIR) }.apply()?;
@@ -97,14 +97,14 @@ fn mount_hierarchies(hierarchies: &[Hierarchy]) -> Result<(), String> {
 }
 
 fn mount_hierarchy(hierarchy: &Hierarchy) -> Result<(), String> {
-    // A named hierarchy without controllers is asked for with `none` (kernel documentation, cgroup-v1/cgroups, 2.1).
+    // A named hierarchy without controllers needs the option `none` (kernel documentation, cgroup-v1/cgroups, 2.1).
     let options = hierarchy.options.as_ref().map(|o| if o.starts_with("name=") { format!("none,{o}") } else { o.clone() });
     let kind = if hierarchy.is_unified() { "cgroup2" } else { "cgroup" };
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     MountSpec { source: kind, target: &hierarchy.mount, kind: Some(kind), flags, data: options.as_deref() }.apply()
 }
 
-/// Short names of hierarchies (`cpu` for `cpu,cpuacct`), which programs look for.
+/// Lists the symlinks in `dir` with their targets. Programs expect aliases of hierarchies there, such as `cpu` for `cpu,cpuacct`.
 fn links_in(dir: &Path) -> Vec<(PathBuf, PathBuf)> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     entries.filter_map(|path| fs::read_link(&path).ok().map(|to| (path, to))).collect()

@@ -1,6 +1,7 @@
-//! A container is frozen while its server is being killed, as an agent does for a snapshot.
+//! Tests killing a server while one of its containers is being frozen, as an agent does for a snapshot.
 //!
-//! On cgroups v1 a frozen process does not die, and the server's first process waits for it. On v2 it dies, so nothing is tried there.
+//! On cgroups v1 a frozen process cannot die, and the server's init waits for it. On v2 it does die, so these tests cover only
+//! v1.
 
 use crate::test_bed::{TestBed, eventually, stdout_of};
 use sandbox::{Sandbox, SandboxError};
@@ -11,10 +12,10 @@ use std::{
 
 const FREEZER: &str = "/sys/fs/cgroup/freezer";
 
-/// Keeps a process frozen outside of its sandbox, so that it acts on a kill as late as on a busy machine.
+/// Keeps a process frozen in a cgroup outside its sandbox, so that it reacts to a kill as late as on a busy machine.
 struct Delay {
     group: PathBuf,
-    /// The group that the process was in.
+    /// The process's original freezer cgroup.
     home: PathBuf,
     pid: i32,
 }
@@ -32,7 +33,7 @@ impl Delay {
 }
 
 impl Drop for Delay {
-    /// The process runs again in its own group.
+    /// Moves the process back to its original cgroup, where it runs again.
     fn drop(&mut self) {
         let _ = fs::write(self.home.join("cgroup.procs"), self.pid.to_string());
         let _ = fs::remove_dir(&self.group);

@@ -1,4 +1,5 @@
-//! A bed for tests: a sandbox of its own name and directory, taken down whatever happens, and an inventory of what it leaves.
+//! The test fixture: a sandbox with a unique name and directory that is always taken down, and helpers that list what it leaves
+//! behind.
 
 use sandbox::{Options, Sandbox};
 use std::{
@@ -10,7 +11,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// A place for one sandbox.
+/// The options and temporary directory for one sandbox, which is taken down on drop.
 pub struct TestBed {
     pub options: Options,
     dir: TempDir,
@@ -30,7 +31,7 @@ impl TestBed {
         Sandbox::create(self.options.clone(), servers).unwrap()
     }
 
-    /// Everything on this machine that belongs to the sandbox, in words.
+    /// Describes every directory, mount, cgroup, process and link on this machine that belongs to the sandbox.
     pub fn leftovers(&self) -> Vec<String> {
         let mut left = Vec::new();
         let base = self.options.base_dir.to_string_lossy().into_owned();
@@ -58,7 +59,7 @@ impl Drop for TestBed {
     }
 }
 
-/// The example binary beside the tests.
+/// Returns the path of the `sandbox-helper` example, which Cargo builds with the tests.
 fn helper() -> PathBuf {
     let deps = std::env::current_exe().unwrap();
     let helper = deps.parent().unwrap().parent().unwrap().join("examples/sandbox-helper");
@@ -66,7 +67,7 @@ fn helper() -> PathBuf {
     helper
 }
 
-/// Groups of this sandbox, in any hierarchy.
+/// Lists the cgroups of the sandbox with this name, in all hierarchies.
 fn groups_named(name: &str) -> Vec<PathBuf> {
     let below = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.path()).collect::<Vec<_>>();
     let tops: Vec<PathBuf> = below(Path::new("/sys/fs/cgroup")).into_iter().chain([PathBuf::from("/sys/fs/cgroup")]).collect();
@@ -74,7 +75,7 @@ fn groups_named(name: &str) -> Vec<PathBuf> {
     found.filter(|dir| dir.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&format!("{name}@")))).collect()
 }
 
-/// Living processes whose command line or control groups the filter knows.
+/// Describes the running processes whose command line or cgroups match the filter.
 fn processes(matches: impl Fn(&str) -> bool) -> Vec<String> {
     let pids = fs::read_dir("/proc").unwrap().flatten().filter_map(|e| e.file_name().to_string_lossy().parse::<u32>().ok());
     let described = pids.filter(|pid| *pid != std::process::id()).filter_map(|pid| {
@@ -86,32 +87,32 @@ fn processes(matches: impl Fn(&str) -> bool) -> Vec<String> {
     described.filter(|text| matches(text)).collect()
 }
 
-/// Whether a process is more than a number that waits to be reaped, which the machine's first process may do late.
+/// Whether a process exists and is not a zombie. The machine's init may be slow to reap zombies.
 fn is_alive(proc: &Path) -> bool {
     let stat = fs::read_to_string(proc.join("stat")).unwrap_or_default();
     stat.rsplit(')').next().is_some_and(|rest| !rest.trim_start().starts_with('Z') && !rest.is_empty())
 }
 
-/// Numbers of the namespaces of a process.
+/// Returns the ids of a process's namespaces.
 pub fn namespaces(pid: i32) -> Vec<String> {
     let of = |kind: &str| fs::read_link(format!("/proc/{pid}/ns/{kind}")).unwrap().to_string_lossy().into_owned();
     ["pid", "mnt", "net", "uts", "ipc", "cgroup"].map(of).to_vec()
 }
 
-/// Now, in hundredths of a second since the machine has started.
+/// Returns the time since the machine booted, in hundredths of a second.
 pub fn uptime_ticks() -> u64 {
     let uptime = fs::read_to_string("/proc/uptime").unwrap();
     uptime.split(' ').next().unwrap().replace('.', "").parse().unwrap()
 }
 
-/// When a process began, as in [`moment`]: field 22 of proc_pid_stat(5).
+/// Returns a process's start time in the unit of [`uptime_ticks`]: field 22 of proc_pid_stat(5).
 fn start_ticks(proc: &Path) -> Option<u64> {
     let stat = fs::read_to_string(proc.join("stat")).ok()?;
     stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()
 }
 
-/// Processes that were there at a moment and are in one of these namespaces. The kernel gives numbers of namespaces again that are free, so
-/// a process that came later may be in another one of the same number.
+/// Lists the processes that had started by the time `at` and are in one of these namespaces. Later processes are ignored, because
+/// the kernel reuses the ids of destroyed namespaces.
 pub fn in_namespaces(spaces: &[String], at: u64) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").unwrap().flatten().filter(|entry| is_alive(&entry.path())) {
@@ -125,7 +126,7 @@ pub fn in_namespaces(spaces: &[String], at: u64) -> Vec<String> {
     found
 }
 
-/// Words to arguments.
+/// Converts strings to command arguments.
 pub fn argv(words: &[&str]) -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }
@@ -135,19 +136,19 @@ pub fn run(sandbox: &Sandbox, server: &str, words: &[&str]) -> Output {
     sandbox.command(server, &argv(words)).unwrap().output().unwrap()
 }
 
-/// What a program in a server prints; it must succeed.
+/// Runs a program in a server and returns its trimmed output. Panics if the program fails.
 pub fn stdout_of(sandbox: &Sandbox, server: &str, words: &[&str]) -> String {
     let output = run(sandbox, server, words);
     assert!(output.status.success(), "{words:?} in {server}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// Whether one server hears another's answer within a second.
+/// Whether a ping from the server `from` to `address` gets a reply within a second.
 pub fn pings(sandbox: &Sandbox, from: &str, address: &str) -> bool {
     run(sandbox, from, &["ping", "-n", "-q", "-c1", "-W1", address]).status.success()
 }
 
-/// Waits up to ten seconds for something.
+/// Waits until `done` returns true. Panics after ten seconds.
 pub fn eventually(what: &str, mut done: impl FnMut() -> bool) {
     for _ in 0..1000 {
         if done() {

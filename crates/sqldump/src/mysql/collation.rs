@@ -2,7 +2,7 @@
 
 use crate::{InstanceFacts, statement::Statement};
 
-/// MySQL's language codes and MariaDB's names for the same rules.
+/// Maps MySQL's language codes in collation names to MariaDB's names for the same rules.
 const LANGUAGES: [(&str, &str); 22] = [
     ("cs", "czech"),
     ("da", "danish"),
@@ -28,12 +28,13 @@ const LANGUAGES: [(&str, &str); 22] = [
     ("tr", "turkish"),
 ];
 
-/// MariaDB lists its `uca1400` collations once, without a character set.
+/// Whether the instance has the collation `name`. MariaDB lists its `uca1400` collations once, without a character set.
 pub fn exists(name: &str, facts: &InstanceFacts) -> bool {
     facts.has("collation", name) || name.find("uca1400").is_some_and(|at| facts.has("collation", &name[at..]))
 }
 
-/// The replacement for a collation that the instance lacks. It keeps the sensitivity to case and accents, on which unique keys depend.
+/// Returns the replacement for a collation that the instance lacks. It preserves the sensitivity to case and accents, on which
+/// unique keys depend.
 pub fn substitute(name: &str, facts: &InstanceFacts) -> Option<String> {
     if exists(name, facts) {
         return None;
@@ -69,7 +70,7 @@ pub fn replace_unknown(statement: &mut Statement, facts: &InstanceFacts) -> Vec<
     replaced
 }
 
-/// The character set and collation among the options of a `CREATE DATABASE`, which start at `first`.
+/// Returns the character set and collation among the options of a `CREATE DATABASE`, which start at token `first`.
 pub fn database_options(statement: &Statement, first: usize) -> String {
     let mut options = Vec::new();
     for index in (first..statement.len()).filter(|index| statement.matches_at(*index, "SET|CHARSET|COLLATE")) {

@@ -1,15 +1,15 @@
-//! Gives views, triggers, routines and events a definer that is a user of the target database.
+//! Sets the `DEFINER` of views, triggers, routines and events to a user of the target database.
 //!
-//! An object whose definer does not exist fails when it is used. One whose definer is root could reach every database.
+//! An object whose definer does not exist fails when it is used, and an object whose definer is root could access every database.
 
 use crate::{script::Script, statement::Statement};
 use api::{Error, Result};
 use std::ops::Range;
 
-/// Replaces or adds the `DEFINER` clause, if the statement defines such an object.
+/// Replaces or adds the `DEFINER` clause if the statement defines a view, trigger, routine or event.
 ///
-/// The clause gets a line of its own with doubled spaces. The instance removes those lines for its trial load, in which every object
-/// belongs to the account that loads it.
+/// The clause is written on its own line, with doubled spaces. The instance removes those lines for its trial load, in which
+/// every object belongs to the account that loads it.
 pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> {
     let Some(clause) = find_clause(statement) else { return Ok(()) };
     let target = script.target;
@@ -41,7 +41,8 @@ pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> 
     Ok(())
 }
 
-/// The tokens of the clause. The range is empty, and marks the place for one, if the statement has none.
+/// Returns the token range of the `DEFINER` clause, or an empty range where one belongs. Returns `None` for statements that take
+/// no definer.
 fn find_clause(statement: &Statement) -> Option<Range<usize>> {
     const OBJECTS: &str = "VIEW|TRIGGER|FUNCTION|PROCEDURE|EVENT|PACKAGE";
     if !statement.starts("CREATE|ALTER") || statement.starts("ALTER FUNCTION|PROCEDURE") {

@@ -1,13 +1,13 @@
-//! Edits that make a statement of another server valid in the target database.
+//! Rewrites statements that were dumped from another server so that they are valid in the target database.
 
 use crate::{
     InstanceFacts,
     statement::{Kind, Statement},
 };
 
-/// Settings that would keep the restored data from the replica, or disturb replication.
+/// Settings that would stop the restored data from reaching the replica, or disturb replication.
 const REPLICATION_SETTINGS: &str = "sql_log_bin|skip_replication|server_id|gtid_domain_id|gtid_seq_no|binlog_format";
-/// Words that only the name of a table or routine can follow.
+/// Keywords that can only be followed by the name of a table or routine.
 const BEFORE_OBJECT: &str = "FROM|JOIN|INTO|UPDATE|TABLE|TABLES|VIEW|EXISTS|REFERENCES|TRIGGER|PROCEDURE|FUNCTION|EVENT|CALL|\
     SEQUENCE|NEXTVAL|LASTVAL|SETVAL";
 
@@ -63,7 +63,7 @@ pub fn unqualify_sequences(statement: &mut Statement) {
     }
 }
 
-/// Removes the options of MySQL's tables that MariaDB refuses. Returns those whose absence changes the table's behaviour.
+/// Removes the MySQL table options that MariaDB rejects. Returns those whose removal changes the table's behaviour.
 pub fn remove_mysql_table_options(statement: &mut Statement) -> Vec<String> {
     let mut removed = Vec::new();
     if !statement.starts("CREATE|ALTER TABLE") {

@@ -16,12 +16,12 @@ use crate::{
 use api::{Error, Result, resource::db::Engine};
 use std::collections::BTreeMap;
 
-/// The settings that a dump without a header needs. Its tables may refer to later ones, and its rows may have the id 0.
+/// The session settings that a dump without a header needs: its tables may refer to later tables, and its rows may have the id 0.
 const PREAMBLE: &str = "SET foreign_key_checks = 0, innodb_strict_mode = 0, sql_mode = 'STRICT_TRANS_TABLES,NO_AUTO_VALUE_ON_ZERO', \
     autocommit = 1, max_statement_time = 0, sql_safe_updates = 0;";
 /// The settings that `mysqldump --compact` relies on and does not write.
 const COMPACT_PREAMBLE: &str = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO', time_zone = '+00:00';";
-/// The delimiter for statements that contain semicolons.
+/// The statement delimiter that the script uses for statements that contain semicolons.
 const DELIMITER: &str = ";;;";
 
 const COMPLETED: &str = "the line \"-- Dump completed\"";
@@ -29,7 +29,8 @@ const RESTORED_SETTINGS: &str = "the closing SET statements";
 const COMMIT: &str = "the COMMIT of its last transaction";
 const UNLOCK: &str = "the UNLOCK TABLES after its last table";
 
-/// Statements about accounts, replication and whole databases.
+/// Patterns of the statements that concern the whole instance: accounts, privileges and replication. They are omitted from the
+/// script.
 const INSTANCE_STATEMENTS: [&str; 7] = [
     "CREATE|ALTER|DROP|RENAME USER|ROLE",
     "CREATE OR REPLACE USER|ROLE",
@@ -141,7 +142,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Tools open a transaction, lock a table or save settings, and undo that later. A dump that ends in between is cut off.
+    /// Tracks whether the dump is complete. Dump tools start a transaction, lock a table or save settings, and undo that later,
+    /// so a dump that ends in between is truncated.
     fn track_completeness(&mut self, statement: &Statement) {
         let awaited = &mut self.script.pending_endings;
         if statement.starts("START TRANSACTION") || is_begin(statement) {
@@ -173,7 +175,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// mysqldump wraps a routine in `ALTER DATABASE` if the database had another collation when the routine was created.
+    /// Adapts an `ALTER DATABASE` to the target database. mysqldump wraps a routine in such statements if the database had
+    /// another collation when the routine was created.
     fn alter_database(&mut self, mut statement: Statement) -> Result<()> {
         if !statement.matches_at(2, "DEFAULT|CHARACTER|CHARSET|COLLATE|COMMENT") {
             let (name, current) = (statement.value(2), &self.script.selection.current);

@@ -17,13 +17,13 @@ use std::{
 
 /// The minor versions of the format that pg_dump 9.0 to 18 write.
 const VERSIONS: RangeInclusive<u8> = 12..=16;
-/// Bytes of a large object that one statement writes.
+/// The number of bytes of a large object that one statement writes.
 const LARGE_OBJECT_CHUNK_BYTES: u64 = 256 << 10;
 /// Maximum size of the table of contents, in bytes. It is held in memory.
 const MAX_TOC_BYTES: u64 = 1 << 30;
 const CONVERT_HINT: &str = "turn it into SQL with pg_restore --create --file dump.sql, and restore that file";
 
-/// Receives each piece of SQL. A piece ends between two statements.
+/// A callback that receives the archive's SQL in pieces. A piece never ends inside a statement.
 type Sink<'a> = dyn FnMut(&mut dyn Read) -> Result<()> + 'a;
 
 #[derive(Clone, Copy)]
@@ -50,7 +50,7 @@ struct Entry {
     access_method: String,
     owner: String,
     has_data: bool,
-    /// The name of its data in a tar archive.
+    /// The name of the file that holds this entry's data in a tar archive.
     file: Vec<u8>,
 }
 
@@ -60,7 +60,7 @@ pub fn read(archive: Archive<'_>, sink: &mut Sink<'_>) -> Result<()> {
         Archive::Custom(mut input) => read_custom(&mut input, sink).map(|()| input)?,
         Archive::Tar(mut input) => read_tar(&mut input, sink).map(|()| input)?,
     };
-    // The checksum of a compressed file is at its end.
+    // Read to the end, so that the checksum at the end of a compressed file is verified.
     io::copy(&mut rest, &mut io::sink()).map(drop).map_err(read_error)
 }
 
@@ -117,7 +117,7 @@ fn read_tar(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
         }
         sink(&mut entry.copy.as_slice().chain(file))?;
     }
-    // pg_dump ends with a script that nothing needs, which shows that no data is missing.
+    // pg_dump writes a restore script last. Its content is not needed, but reading all of it shows that the archive is complete.
     let mut script = next()?;
     if io::copy(&mut script, &mut io::sink()).map_err(read_error)? == script.size() { Ok(()) } else { Err(cut_off()) }
 }
@@ -140,9 +140,9 @@ fn write_large_object(oid: u32, bytes: &mut dyn Read, sink: &mut Sink<'_>) -> Re
     }
 }
 
-/// Writes the SQL of entries, with the settings that pg_restore puts before it.
+/// Writes the SQL of archive entries, preceded by the settings that pg_restore would write.
 struct DefinitionWriter {
-    /// Archives from before PostgreSQL 10.3 have unqualified names.
+    /// Whether `search_path` must be set for each entry. Archives from before PostgreSQL 10.3 have unqualified names.
     needs_search_path: bool,
     /// The value that was last written for each setting.
     settings: BTreeMap<&'static str, String>,
@@ -207,7 +207,7 @@ fn read_header(input: &mut dyn Read) -> Result<Header> {
         3 => Compression::Zstd,
         _ => return Err(Error::failed("the archive is compressed with LZ4, which is not supported").hint(CONVERT_HINT)),
     };
-    // Seven numbers hold the time. The database's name and the versions of the server and of pg_dump follow.
+    // Skip the creation time (seven integers), the database's name, and the versions of the server and of pg_dump.
     (0..7).try_for_each(|_| read_int(input).map(drop))?;
     skip_strings(input, 3)?;
     Ok(Header { version, offset_size, is_custom: format == 1, compression })
@@ -215,7 +215,7 @@ fn read_header(input: &mut dyn Read) -> Result<Header> {
 
 fn read_entry(input: &mut dyn Read, header: Header) -> Result<Entry> {
     let (id, has_dumper) = (read_int(input)?, read_int(input)? != 0);
-    // The object's catalog, id and name.
+    // Skip the object's catalog, id and name.
     skip_strings(input, 3)?;
     let (kind, _section) = (read_name(input)?, read_int(input)?);
     let (definition, _drop) = (read_string(input)?.unwrap_or_default(), read_string(input)?);
@@ -225,7 +225,7 @@ fn read_entry(input: &mut dyn Read, header: Header) -> Result<Entry> {
         let _relation_kind = read_int(input)?;
     }
     let (owner, _with_oids) = (read_name(input)?, read_string(input)?);
-    // The ids of the entries that this one depends on.
+    // Skip the ids of the entries that this one depends on.
     while read_string(input)?.is_some() {}
     let (has_data, file) = if header.is_custom {
         const NO_DATA: u8 = 3;
@@ -249,7 +249,7 @@ fn read_int(input: &mut dyn Read) -> Result<i64> {
     read_raw_int(input).map_err(read_error)
 }
 
-/// A number is a sign byte and its magnitude in little-endian order.
+/// Reads an integer, which is stored as a sign byte followed by its magnitude in little-endian order.
 fn read_raw_int(input: &mut dyn Read) -> io::Result<i64> {
     let mut bytes = [0; 5];
     input.read_exact(&mut bytes)?;
@@ -257,7 +257,7 @@ fn read_raw_int(input: &mut dyn Read) -> io::Result<i64> {
     Ok(i64::from(u32::from_le_bytes(magnitude)) * if sign == 0 { 1 } else { -1 })
 }
 
-/// A string is its length and its bytes. A negative length stands for no string.
+/// Reads a string, which is stored as its length followed by its bytes. A negative length gives `None`.
 fn read_string(input: &mut dyn Read) -> Result<Option<Vec<u8>>> {
     let Ok(length) = u64::try_from(read_int(input)?) else { return Ok(None) };
     let mut bytes = Vec::new();
@@ -273,7 +273,7 @@ fn skip_strings(input: &mut dyn Read, count: usize) -> Result<()> {
     (0..count).try_for_each(|_| read_string(input).map(drop))
 }
 
-/// Passes the content of one compressed block to `sink`, and leaves the input after it.
+/// Decompresses one data block and passes its content to `sink`. Afterwards, `input` is positioned at the end of the block.
 fn read_block(input: &mut dyn Read, compression: Compression, sink: &mut Sink<'_>) -> Result<()> {
     let mut chunks = ChunkReader { input, left: 0, has_ended: false };
     match compression {
@@ -284,7 +284,7 @@ fn read_block(input: &mut dyn Read, compression: Compression, sink: &mut Sink<'_
     io::copy(&mut chunks, &mut io::sink()).map(drop).map_err(read_error)
 }
 
-/// The bytes of a block, which is stored as chunks with a length each. An empty chunk ends it.
+/// Reads the bytes of a data block, which is stored as length-prefixed chunks. An empty chunk ends the block.
 struct ChunkReader<'a> {
     input: &'a mut dyn Read,
     left: u64,

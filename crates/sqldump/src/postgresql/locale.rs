@@ -18,7 +18,7 @@ impl Options {
             Some((key, statement.value(statement.skip(at + 1, "="))))
         };
         let mut options: BTreeMap<_, _> = KEYS.into_iter().filter_map(value).collect();
-        // This is the default, and PostgreSQL 14 does not know the option.
+        // Omit `LOCALE_PROVIDER libc`: it is the default, and PostgreSQL 14 does not support the option.
         options.retain(|key, value| *key != "LOCALE_PROVIDER" || value != "libc");
         Self(options)
     }
@@ -29,7 +29,8 @@ impl Options {
     }
 }
 
-/// The options that the instance tries in turn, best first. Its image may lack the locale that the dump names.
+/// Returns the sets of `CREATE DATABASE` options that the instance tries in turn, best first. Fallbacks are needed because its
+/// image may lack the dump's locale.
 pub fn choices(dumped: Option<&Options>, target: &Target) -> Vec<String> {
     let present = target.facts.locale().unwrap_or("ENCODING 'UTF8'").to_owned();
     let Some(dumped) = dumped.filter(|dumped| !target.options.keep_locale && !dumped.0.is_empty()) else { return vec![present] };

@@ -19,7 +19,7 @@ use api::{Error, Result, resource::db::Engine};
 use roles::{Roles, Verdict};
 use std::{collections::BTreeMap, io::Read};
 
-/// The name under which the instance loads the database.
+/// The temporary database name under which the instance loads the dump.
 const SCRATCH_DATABASE: &str = "roost_scratch";
 
 const COMPLETE: &str = "the line \"-- PostgreSQL database dump complete\"";
@@ -27,14 +27,14 @@ const CLUSTER_COMPLETE: &str = "the line \"-- PostgreSQL database cluster dump c
 const UNRESTRICT: &str = "the closing \\unrestrict";
 const COMMIT: &str = "the COMMIT of its last transaction";
 
-/// Statements about roles, storage and replication.
+/// Patterns of the statements that concern the whole instance: roles, storage and replication. They are omitted from the script.
 const INSTANCE_STATEMENTS: [&str; 4] = [
     "CREATE|ALTER|DROP ROLE|USER|GROUP|TABLESPACE|SUBSCRIPTION",
     "COMMENT ON ROLE|TABLESPACE|SUBSCRIPTION",
     "ALTER SYSTEM",
     "REASSIGN|DROP OWNED",
 ];
-/// Statements that have no meaning in a new database. The instance computes statistics itself.
+/// Patterns of the statements that have no purpose in a new database. The instance computes statistics itself.
 const NEEDLESS_STATEMENTS: [&str; 7] = [
     "DROP DATABASE",
     "COMMENT ON EXTENSION",
@@ -55,13 +55,13 @@ struct Converter<'a> {
     chosen: ChosenDatabase,
 }
 
-/// What is collected about the chosen database.
+/// The options and superuser statements that are collected for the chosen database.
 #[derive(Default)]
 struct ChosenDatabase {
     locale: Option<locale::Options>,
     extensions: Vec<String>,
     deferred: Vec<String>,
-    /// These come last, so that no other statement of the superuser fires them.
+    /// Statements about event triggers. They run last, so that the superuser's other statements do not fire the triggers.
     event_triggers: Vec<String>,
 }
 
@@ -93,13 +93,13 @@ fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A string literal on one line, which means the same under every setting.
+/// Quotes `text` as a single-line string literal whose meaning does not depend on session settings.
 fn quote_literal(text: &str) -> String {
     let escaped = text.replace('\\', "\\\\").replace('\n', "\\n");
     format!("{}'{}'", if escaped == text { "" } else { "E" }, escaped.replace('\'', "''"))
 }
 
-/// The database in the arguments of `\connect`: a name, or a connection string.
+/// Returns the database name in the arguments of `\connect`, which are a name or a connection string.
 fn connected_database(arguments: &str) -> String {
     let rest = arguments.strip_prefix("-reuse-previous=on").unwrap_or(arguments).trim().trim_end_matches(';');
     let name = match rest.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')) {
@@ -147,7 +147,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// No command reaches psql. Those that dumps use are interpreted or ignored here, and all others are refused.
+    /// Handles a psql meta-command. None is passed on to psql: those that dumps use are interpreted or ignored, and all others
+    /// are rejected.
     fn handle_command(&mut self, command: &str, line: u64) -> Result<()> {
         match command.split_once(char::is_whitespace).unwrap_or((command, "")) {
             ("\\connect" | "\\c", arguments) => self.script.selection.switch(&connected_database(arguments)),
@@ -173,7 +174,7 @@ impl Converter<'_> {
         let is_about_instance = INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern))
             && !statement.matches_at(1, "USER MAPPING")
             || statement.starts("GRANT|REVOKE") && (!statement.contains("ON") || statement.contains("ON TABLESPACE|PARAMETER"));
-        // Each backup has this statement for each user, and the instance writes it again.
+        // Skip silently: every backup has this statement for each user, and the instance recreates it.
         if statement.starts("ALTER ROLE")
             && statement.matches_at(3, "IN DATABASE")
             && statement.matches_at(6, "SET")
@@ -196,7 +197,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// `pg_dump --clean` starts by taking apart objects that a new database does not have.
+    /// Whether a statement has no purpose in a new database, such as the initial cleanup of `pg_dump --clean`.
     fn is_needless(&self, statement: &Statement) -> bool {
         let is_cleanup = statement.starts("DROP")
             || statement.starts("ALTER TABLE|DOMAIN|FOREIGN") && statement.contains("DROP")
@@ -226,7 +227,8 @@ impl Converter<'_> {
         self.script.write_setting(statement)
     }
 
-    /// The comment and the settings of the chosen database are kept. Its owner and its limits are the instance's business.
+    /// Handles `ALTER DATABASE` and `COMMENT ON DATABASE`. The chosen database's comment and settings are restored, but its owner
+    /// and limits are managed by the instance.
     fn handle_database_property(&mut self, mut statement: Statement) -> Result<()> {
         let at = if statement.starts("ALTER") { 2 } else { 3 };
         let (name, current) = (statement.folded_name(at), &self.script.selection.current);
@@ -268,7 +270,7 @@ impl Converter<'_> {
                 .push(format!("SELECT pg_temp.install({}, {schema});\n", quote_literal(&statement.folded_name(at))));
             return Ok(());
         }
-        // The schemas of extensions exist before the script starts, and so does public.
+        // The `public` schema and the schemas of extensions already exist when the script starts.
         if statement.starts("CREATE SCHEMA")
             && (statement.len() == 3 || statement.len() == 5 && statement.matches_at(3, "AUTHORIZATION"))
         {
@@ -295,7 +297,7 @@ impl Converter<'_> {
         }
     }
 
-    /// Writes a statement whose failure for lack of a right or an object is only a warning, such as a grant on an extension's function.
+    /// Writes a statement so that a missing privilege or object only causes a warning, as for a grant on an extension's function.
     fn write_best_effort(&mut self, statement: Statement) -> Result<()> {
         let nonce = &self.script.target.nonce;
         self.script.move_to(statement.line)?;

@@ -6,14 +6,14 @@ use std::{collections::BTreeSet, ops::Range};
 
 pub enum Verdict {
     Run,
-    /// Run it, and turn a missing right or object into a warning.
+    /// Run the statement, but turn a missing privilege or object into a warning.
     Attempt,
     Skip,
 }
 
 pub struct Roles<'a> {
     target: &'a Target,
-    /// The roles that own objects in the dump. The target's owner takes their place.
+    /// The roles that own objects in the dump. They are replaced by the target database's owner.
     owners: BTreeSet<String>,
 }
 
@@ -73,7 +73,8 @@ impl<'a> Roles<'a> {
         }
     }
 
-    /// Removes MAINTAIN, which PostgreSQL 17 introduced. Returns whether any privilege is left.
+    /// Removes the `MAINTAIN` privilege if the instance is older than PostgreSQL 17, which introduced it. Returns whether any
+    /// privilege is left.
     fn remove_newer_privileges(&self, statement: &mut Statement) -> bool {
         let on = statement.find("ON").unwrap_or(0);
         let found = statement.find("MAINTAIN ,|ON").filter(|at| *at < on && self.target.facts.major_version() < 17);
@@ -86,7 +87,7 @@ impl<'a> Roles<'a> {
         true
     }
 
-    /// Rewrites a list of roles, without those that do not exist. Returns whether any is left.
+    /// Rewrites a list of roles, and drops those that the instance does not have. Returns whether any role is left.
     fn replace_list(&self, statement: &mut Statement, range: Range<usize>, script: &mut Script<'_>) -> bool {
         let mut kept = Vec::new();
         for at in statement.split_list(range.clone()).into_iter().map(|item| item.end.saturating_sub(1)) {
@@ -105,7 +106,8 @@ impl<'a> Roles<'a> {
         !kept.is_empty()
     }
 
-    /// A user of the target acts as its owner, so rights that are meant for the user must go to that role.
+    /// Whether `name` owned objects in the dump and must be replaced by the target's owner role. This includes users of the
+    /// target, because they act as that role.
     fn is_replaced_owner(&self, name: &str) -> bool {
         let is_here = self.target.facts.has("account", name) && !self.target.users.iter().any(|user| user == name);
         self.owners.contains(name) && (!is_here || name.starts_with("roost_owner_"))

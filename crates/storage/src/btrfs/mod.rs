@@ -1,5 +1,5 @@
-//! The driver `btrfs`: trees are subvolumes. A volume with a size has a file system of its own in a pool file, so no quota groups are
-//! needed. One without a size needs the state directory to be on btrfs.
+//! The `btrfs` volume driver, which stores data, snapshots and copies as subvolumes. A volume with a size has its own file system
+//! in a pool file, so no quota groups are needed. A volume without a size requires the state directory to be on btrfs.
 
 mod pool;
 
@@ -44,7 +44,8 @@ impl Volumes for Btrfs {
         run("btrfs", &["subvolume", "create"], &[tree]).map(drop)
     }
 
-    /// A subvolume that contains others is removed file by file. Read-only ones among those must be deleted first.
+    /// Deletes a subvolume. One that contains other subvolumes is removed file by file, after the nested ones, which may be
+    /// read-only, are deleted.
     fn remove_tree(&self, tree: &Path) -> io::Result<()> {
         if !tree.try_exists()? || run("btrfs", &["subvolume", "delete"], &[tree]).is_ok() {
             return Ok(());
@@ -64,12 +65,13 @@ impl Volumes for Btrfs {
 struct Snapshotter {
     from: PathBuf,
     to: PathBuf,
-    /// Used when the trees are in different pools, or the source contains subvolumes: a snapshot would show those as empty.
+    /// The file-by-file fallback. It is used when the two directories are in different pools, or when the source contains
+    /// subvolumes, which a snapshot would leave empty.
     by_file: Option<Box<dyn Copier>>,
 }
 
 impl Copier for Snapshotter {
-    /// A first snapshot writes the dirty pages, which the second one would have to wait for.
+    /// Takes a preliminary snapshot to flush dirty pages, so that the snapshot taken while pods are frozen is fast.
     fn prepare(&mut self) -> io::Result<()> {
         self.capture()
     }
@@ -92,7 +94,7 @@ impl Copier for Snapshotter {
     }
 }
 
-/// Runs a program and returns what it prints.
+/// Runs a program and returns its standard output.
 fn run(program: &str, words: &[&str], paths: &[&Path]) -> io::Result<String> {
     let output = Command::new(program).args(words).args(paths).output();
     let output =

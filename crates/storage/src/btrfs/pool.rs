@@ -1,4 +1,5 @@
-//! Pool files. They are fully allocated and never trimmed: a file system in a sparse file is damaged when the disk below it fills up.
+//! Pool files, each of which holds the btrfs file system of one volume. They are fully allocated and never trimmed, because a
+//! file system in a sparse file is corrupted when the disk below it fills up.
 
 use super::run;
 use api::Bytes;
@@ -15,9 +16,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// In smaller pools data and metadata share their block groups. Separate ones would waste much of the room.
+/// The size below which a pool mixes data and metadata in the same block groups. Separate groups would waste much of its space.
 const MIXED_MODE_THRESHOLD: Bytes = Bytes(1 << 30);
-/// A pool leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes.
+/// Allocating a pool leaves 1/20 of the disk free, but no more than [`RESERVE_MAX`] bytes.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
@@ -44,7 +45,8 @@ pub fn ensure(site: &VolumeLocation, size: Bytes) -> io::Result<()> {
 
 fn format(pool: &Path, size: Bytes) -> io::Result<()> {
     let file = File::create(pool)?;
-    // On a disk with copy on write, overwriting would need new blocks. Other file systems refuse the attribute.
+    // Disable copy-on-write, because overwriting the pool would otherwise need new blocks. File systems without it reject the
+    // attribute, which is harmless.
     let _ = run("chattr", &["+C"], &[pool]);
     allocate(&file, size)?;
     let layout = if size < MIXED_MODE_THRESHOLD { "--mixed" } else { "--metadata=dup" };
@@ -67,14 +69,15 @@ fn is_mounted(site: &VolumeLocation) -> bool {
     matches!((site.store_dir().metadata(), site.trees().metadata()), (Ok(home), Ok(trees)) if home.dev() != trees.dev())
 }
 
-/// `mount` reuses the loop device of a pool that a container still has mounted, and frees it after the last unmount.
+/// Mounts a volume's pool file if it is not mounted. The `mount` program reuses the loop device of a pool that a container still
+/// has mounted, and frees the device after the last unmount.
 pub fn mount(site: &VolumeLocation) -> io::Result<()> {
     if is_mounted(site) {
         return Ok(());
     }
     let missing = |error: io::Error| io::Error::new(error.kind(), format!("cannot open {}: {error}", path(site).display()));
     let pool = File::open(path(site)).map_err(missing)?;
-    // Two loop devices on one pool would destroy it.
+    // Lock the pool, because attaching it to two loop devices would corrupt it.
     pool.lock()?;
     if !is_mounted(site) {
         run("mount", &["-t", "btrfs", "-o", "loop,nodiscard,noatime"], &[&path(site), &site.trees()])?;

@@ -1,4 +1,5 @@
-//! Whether this server can do what a new share or part needs. Runs in a worker, since the path may be on a mount that hangs.
+//! Checks whether this server meets the requirements for a new share or pool part. It runs in a worker process, because the path
+//! may be on a mount that hangs.
 
 use super::{
     context::{create_private_dir, entries},
@@ -21,21 +22,22 @@ use std::{
     process::Command,
 };
 
-/// Least free space for a new part. A chunk server leaves 256M unused.
+/// The minimum free space for a new part of a pool. A MooseFS chunk server leaves 256 MiB unused.
 const FREE_MIN: Bytes = Bytes(512 << 20);
-/// File systems that lack stable file handles or extended attributes, or lose their files.
+/// The file systems that cannot hold a share or pool part, because they lack stable file handles or extended attributes, or are
+/// not persistent.
 const UNSUPPORTED_FILE_SYSTEMS: [&str; 9] = ["overlay", "tmpfs", "ramfs", "nfs", "fuse", "cifs", "9p", "vfat", "exfat"];
 
 fn refuse<T>(error: Error) -> io::Result<T> {
     Err(io::Error::other(error))
 }
 
-/// Whether the administrator runs the kernel's NFS server here.
+/// Whether the administrator runs the kernel's NFS server on this machine.
 pub fn is_kernel_nfs_running() -> bool {
     fs::read_to_string("/proc/fs/nfsd/threads").is_ok_and(|count| count.trim() != "0")
 }
 
-/// A file of a package in the directories where distributions put libraries.
+/// Finds a file in the directories where distributions install libraries.
 pub fn find_library(file: &str) -> Option<PathBuf> {
     let multiarch = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     [&multiarch, "/usr/libexec", "/usr/lib64", "/usr/lib"]
@@ -64,7 +66,8 @@ pub fn check(check: &Check) -> io::Result<Export> {
     Ok(Export { kernel: is_kernel_nfs_running(), disk })
 }
 
-/// A mount without a server always fails, but first makes the kernel load its module.
+/// Checks that the kernel has an NFS client by attempting a mount without a server. The mount always fails, but it loads the
+/// module first, so only `ENODEV` means that there is none.
 fn require_nfs_client() -> io::Result<()> {
     match mount(None::<&str>, "/proc/self", Some("nfs4"), MsFlags::empty(), None::<&str>) {
         Err(Errno::ENODEV) => {
@@ -94,7 +97,7 @@ fn require_programs(driver: Driver) -> io::Result<()> {
     )
 }
 
-/// The mount point of the file system that the directory is on, or will be.
+/// Checks that `path` is, or would be created, on a suitable file system, and returns that file system's mount point.
 fn check_disk(path: &Path, driver: Driver) -> io::Result<String> {
     let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok()).unwrap_or(path);
     if !existing.is_dir() {

@@ -1,4 +1,4 @@
-//! Where the files of a source are on this server, and what it was told about that source.
+//! The paths and the assignment of one share or pool on this server, and file helpers.
 
 use api::{
     Name,
@@ -12,17 +12,18 @@ use std::{
     time::Duration,
 };
 
-/// A daemon that accepts no connection within this time is down.
+/// The timeout for connecting to a storage daemon. A daemon that does not accept in time counts as down.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Where mfsmount listens for MooseFS's tools. It believes the user id they claim, so the fence admits only root.
+/// The address on which `mfsmount` listens for MooseFS's tools. It trusts the user id that they claim, so the firewall admits
+/// only root.
 pub const TOOLS_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 74, 1);
 
-/// The server's directories.
+/// The base directories under which shares and pools keep their files on this server.
 #[derive(Clone)]
 pub struct Layout {
-    /// Empty after a reboot.
+    /// The run directory, which is empty after a reboot.
     pub run: PathBuf,
-    /// The agent's state.
+    /// The agent's state directory.
     pub state: PathBuf,
 }
 
@@ -31,7 +32,7 @@ impl Layout {
         self.run.join("shared")
     }
 
-    /// Holds a source's configuration, process ids, logs and bind mounts.
+    /// Returns the directory for a share's or pool's configuration, pid files, logs and bind mounts.
     pub(super) fn source_dir(&self, name: &Name) -> PathBuf {
         self.sources_dir().join(name.as_str())
     }
@@ -41,7 +42,7 @@ impl Layout {
     }
 }
 
-/// One source on this server.
+/// One share or pool with its assignment, as seen from this server.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub layout: &'a Layout,
@@ -68,7 +69,7 @@ impl Context<'_> {
     }
 }
 
-/// Makes a file have this text, atomically. Returns whether that changed it.
+/// Writes `text` to a file atomically, unless the file already has that content. Returns whether it changed.
 pub fn write_if_changed(path: &Path, text: &str) -> io::Result<bool> {
     if fs::read_to_string(path).is_ok_and(|known| known == text) {
         return Ok(false);
@@ -91,7 +92,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The names in a directory; none if it is missing.
+/// Lists the names in a directory. A missing directory counts as empty.
 pub fn entries(path: &Path) -> impl Iterator<Item = String> + use<> {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name().to_string_lossy().into_owned())
 }

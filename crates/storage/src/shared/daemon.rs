@@ -1,4 +1,5 @@
-//! Long-lived programs. They outlive the agent, as shims do, and the next agent finds them by process id and start time.
+//! Manages long-running storage daemons. Like shims, they outlive the agent, and the next agent process finds them by pid and
+//! start time.
 
 use super::context::{entries, remove, write_if_changed};
 use nix::{
@@ -13,17 +14,17 @@ use std::{
     time::Duration,
 };
 
-/// A log is emptied when it is larger, in bytes. Logs are in memory.
+/// The size in bytes above which a daemon's log is truncated. The limit is low because the logs are on a tmpfs.
 const MAX_LOG_BYTES: u64 = 1 << 20;
-/// A daemon has this long to end after each signal.
+/// How long a daemon has to exit after SIGTERM, and again after SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
-/// Time between two looks whether it has.
+/// How often to check whether a daemon has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A daemon, named by the path of its files without their extensions.
+/// A storage daemon, identified by the common path of its files without their extensions.
 pub struct Daemon(pub PathBuf);
 
-/// When a living process was started, in clock ticks since boot (proc_pid_stat(5), field 22).
+/// Returns a process's start time in clock ticks since boot (proc_pid_stat(5), field 22), or `None` if it has exited.
 pub fn start_ticks(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
@@ -31,7 +32,8 @@ pub fn start_ticks(pid: u32) -> Option<u64> {
     fields.nth(18)?.parse().ok()
 }
 
-/// Stops the daemons in a directory whose names are not kept. A master goes last, since the others take leave of it.
+/// Stops the daemons in `home` whose names `keep` rejects. They stop in name order, which puts a MooseFS master after the daemons
+/// that must disconnect from it.
 pub fn retain(home: &Path, keep: impl Fn(&str) -> bool) -> io::Result<()> {
     let mut names: Vec<_> = entries(home).filter_map(|file| file.strip_suffix(".process").map(str::to_owned)).collect();
     names.sort();
@@ -54,7 +56,7 @@ impl Daemon {
         self.pid().is_some()
     }
 
-    /// Starts it unless it runs. The command must stay in the foreground.
+    /// Starts the daemon unless it is running, and truncates an oversized log. The command must stay in the foreground.
     pub fn ensure(&self, command: &mut Command) -> io::Result<()> {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.file("log"))?;
         if log.metadata()?.len() > MAX_LOG_BYTES {
@@ -83,12 +85,12 @@ impl Daemon {
         noted.map(drop)
     }
 
-    /// The error for a daemon that does not do its work yet.
+    /// Returns the error for a daemon that is not ready yet, with the path of its log.
     pub fn not_ready(&self, what: &str) -> io::Error {
         io::Error::other(format!("{what} is not ready (log: {})", self.file("log").display()))
     }
 
-    /// Writes one of its files, and has it read its configuration again if that changed the file.
+    /// Writes one of the daemon's configuration files, and sends the daemon SIGHUP if the content changed.
     pub fn reload_with(&self, extension: &str, text: &str) -> io::Result<()> {
         if write_if_changed(&self.file(extension), text)?
             && let Some(pid) = self.pid()
@@ -98,7 +100,8 @@ impl Daemon {
         Ok(())
     }
 
-    /// Writes one of its files, and stops it first if that changes the file.
+    /// Writes one of the daemon's configuration files. If the content changes, the daemon is stopped first, so that the next
+    /// `ensure` restarts it.
     pub fn restart_with(&self, extension: &str, text: &str) -> io::Result<()> {
         if fs::read_to_string(self.file(extension)).is_ok_and(|known| known != text) {
             self.stop()?;

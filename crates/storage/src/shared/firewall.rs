@@ -1,4 +1,5 @@
-//! The firewall around a source. Its protocols believe what a client says, so only root on the cluster's servers may connect.
+//! The firewall rules that protect a share or pool. Its protocols trust the identity that a client claims, so only root on the
+//! cluster's servers may connect.
 
 use super::{
     context::{self, Context, TOOLS_ADDRESS, joined, write_if_changed},
@@ -15,7 +16,7 @@ fn delete_table_script(name: &Name) -> String {
     format!("add table inet {0}\ndelete table inet {0}\n", table(name))
 }
 
-/// Loads the rules if they have changed, or if a firewall's reload has removed them.
+/// Loads the rules if they have changed, or if a reload of the host's firewall has removed them.
 pub fn ensure(here: Context<'_>) -> io::Result<()> {
     let file = here.file("fence.nft");
     let stands = || {
@@ -31,7 +32,8 @@ pub fn remove(name: &Name) -> io::Result<()> {
     run(Command::new("nft").arg(delete_table_script(name))).map(drop)
 }
 
-/// A container's packets leave its server with that server's address. So they are stopped there, while they are forwarded.
+/// Renders the nftables rules for a share or pool. Containers are blocked in the forward chain of their own server, because their
+/// packets leave it with that server's address.
 fn rules(here: Context<'_>) -> String {
     const REFUSE: &str = "reject with tcp reset";
     let source = &here.assigned.source;
@@ -46,7 +48,8 @@ fn rules(here: Context<'_>) -> String {
     }
     if let Some(own) = here.address(here.server).ok().filter(|own| hosts.contains(own)) {
         let servers = format!("ip saddr {{ {} }}", joined(here.assigned.addresses.values(), ", "));
-        // The kernel's NFS server may have other exports for other clients. Its own list keeps those from this one.
+        // The kernel's NFS server may have other exports for other clients, so do not block those. Its own export list keeps them
+        // away from this share.
         let others = if matches!(source, Source::Share(share) if share.export.kernel) { servers.as_str() } else { "" };
         input = format!("{servers} ip daddr {own} {ports} accept; {others} {ports} {REFUSE};");
     }

@@ -1,6 +1,8 @@
-//! Shares and pools: nfs-ganesha, GlusterFS and MooseFS as the server's own programs, with configuration that follows from the assignment.
+//! The driver for shares and storage pools. It runs nfs-ganesha, GlusterFS and MooseFS directly on the server, with configuration
+//! generated from the assignment. Both a share and a pool are called a source.
 //!
-//! *Invariant:* no thread here touches a mounted source. A worker process does, and is killed when it takes too long.
+//! *Invariant:* no thread of the agent accesses a mounted source, because that can hang. A worker process does, and is killed on
+//! timeout.
 
 mod check;
 mod context;
@@ -36,12 +38,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// The shares and pools of this server.
+/// The driver that serves and mounts this server's shares and storage pools.
 pub struct SharedDriver {
     layout: Layout,
     desired: Mutex<Option<Arc<DesiredSources>>>,
     states: Mutex<BTreeMap<Name, SourceState>>,
-    /// Held while the one ganesha of all shares is configured.
+    /// Serialises configuration of the single nfs-ganesha process that serves all shares.
     ganesha: Mutex<()>,
 }
 
@@ -50,7 +52,7 @@ struct DesiredSources {
     sources: BTreeMap<Name, AssignedSource>,
 }
 
-/// What is kept about a source from one look to the next. All that must outlive the agent is in files.
+/// The in-memory state of a share or pool between reconciliations. Anything that must survive an agent restart is in files.
 #[derive(Default)]
 struct SourceState {
     mount: mount::MountMonitor,
@@ -62,18 +64,19 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SharedDriver {
-    /// Touches nothing yet.
+    /// Creates the driver without accessing any file or process.
     pub fn new(layout: Layout) -> Self {
         Self { layout, desired: Mutex::default(), states: Mutex::default(), ganesha: Mutex::default() }
     }
 
-    /// The volume drivers `nfs`, `gluster` and `moosefs`.
+    /// Returns the volume drivers `nfs`, `gluster` and `moosefs`.
     pub fn drivers(&self) -> [Arc<dyn Volumes>; 3] {
         [Driver::Nfs, Driver::Gluster, Driver::Moosefs]
             .map(|driver| Arc::new(volumes::SharedVolumes { driver, layout: self.layout.clone() }) as _)
     }
 
-    /// Reads the assignment under the lock, so that an older one never overwrites a newer one.
+    /// Reconfigures nfs-ganesha with all of this server's shares. The assignment is read under the lock, so that an older one
+    /// never overwrites a newer one.
     fn export_all(&self) -> io::Result<()> {
         let _alone = lock(&self.ganesha);
         let told = lock(&self.desired).clone();
@@ -83,7 +86,8 @@ impl SharedDriver {
         nfs::ensure_ganesha(&self.layout, all)
     }
 
-    /// Nothing is started before its fence stands.
+    /// Removes what is stale of a share or pool and installs its firewall rules. This must succeed before any of its daemons
+    /// starts.
     fn prepare(&self, here: Context<'_>) -> io::Result<()> {
         let (file, created) = (here.file("created"), here.assigned.created.0.to_string());
         if fs::read_to_string(&file).is_ok_and(|known| known != created) {
@@ -148,7 +152,7 @@ impl SharedStorage for SharedDriver {
         nfs::unexport_from_kernel(name)?;
         self.export_all()?;
         firewall::remove(name)?;
-        // Never recursively: should a mount be left, its data must stay.
+        // Never remove recursively: if a mount is still there, its data must not be deleted.
         context::entries(&home).try_for_each(|file| context::remove(&home.join(file)))?;
         context::remove(&home)
     }

@@ -1,4 +1,4 @@
-//! MooseFS: a chunk server on every part, the master on one of them, and a metalogger on each of the others.
+//! Runs a MooseFS pool: a chunk server on every part, the master on one part, and a metalogger on each of the others.
 
 use super::{
     context::{CONNECT_TIMEOUT, Context, TOOLS_ADDRESS, create_private_dir, entries, write_if_changed},
@@ -23,21 +23,21 @@ use std::{
     process::Command,
 };
 
-/// What a master loads. It renames the file while it runs, so the file is missing after a crash.
+/// The metadata file that a master loads. The master renames it while running, so it is missing after a crash.
 const METADATA: &str = "metadata.mfs";
-/// A metalogger's copy of it.
+/// The file with a metalogger's copy of the master's metadata.
 const METADATA_COPY: &str = "metadata_ml.mfs.back";
-/// In a pool's home: its number of replicas.
+/// The file in a pool's run directory that holds its number of replicas.
 const GOAL_FILE: &str = "goal";
-/// So many bytes at the end of a change log hold its last line.
+/// The number of bytes read from the end of a change log to find its last line.
 const CHANGELOG_TAIL_BYTES: u64 = 256 << 10;
 
-/// One part of this server.
+/// One part of a MooseFS pool on this server.
 struct Node<'a> {
     here: Context<'a>,
     part: &'a Part,
     master: Master,
-    /// The master's server.
+    /// The server that runs the pool's master.
     leader: &'a Name,
 }
 
@@ -68,23 +68,24 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>>
     Ok(Some(MountMethod::Fuse("mfsmount", ["-f", "-c", "/dev/null", "-o", &options].map(str::to_owned).into())))
 }
 
-/// Sets what the files of a volume inherit, and its quota. Deleted files free their space at once.
+/// Sets a volume's number of copies and its quota. It also turns off the trash, so that deleted files free their space
+/// immediately.
 pub fn set_up_volume(home: &Path, directory: &Path, size: Option<Bytes>) -> io::Result<()> {
     set_copies(directory, &fs::read_to_string(home.join(GOAL_FILE))?)?;
     run(Command::new("mfssettrashtime").arg("0").arg(directory))?;
     size.map(|size| run(Command::new("mfssetquota").args(["-L", &size.0.to_string()]).arg(directory))).transpose().map(drop)
 }
 
-/// Gives a directory the storage class that is named for its number of copies.
+/// Assigns a directory the storage class that is named after its number of copies.
 ///
-/// MooseFS 3 has the classes `1` to `9`, which it also calls goals, and keeps them in an upgrade. A pool that MooseFS 4 created lacks
-/// them, so the first volume creates the class.
+/// MooseFS 3 has the classes `1` to `9`, which it also calls goals, and keeps them in an upgrade. A pool that MooseFS 4 created
+/// lacks them, so the first volume creates the class.
 fn set_copies(directory: &Path, copies: &str) -> io::Result<()> {
     let set = || run(Command::new("mfssetsclass").arg(copies).arg(directory)).map(drop);
     match set() {
         Err(error) if error.kind() != io::ErrorKind::TimedOut => {
-            // The versions name the mount in different ways, and both default to the working directory. `env` changes to it, because
-            // `Command::current_dir` would block this thread on a mount that hangs.
+            // MooseFS 3 and 4 have different options for the mount, but both default to the working directory. Change to it with
+            // `env`, because `Command::current_dir` would block this thread on a mount that hangs.
             let create = ["mfsscadmin", "create", "-K", &format!("{copies}*"), copies];
             let created = run(Command::new("env").arg("-C").arg(directory).args(create));
             // Another server may have created the class meanwhile.
@@ -110,7 +111,8 @@ impl Node<'_> {
     fn format(&self) -> io::Result<()> {
         ["chunks", "state", "meta"].into_iter().try_for_each(|name| create_private_dir(&self.path(name)))?;
         if self.is_master() {
-            // Metaloggers reject this empty form. Under the name that a crash leaves, it is restored to the full form before the start.
+            // Metaloggers reject this empty metadata format. Write it under the name that a crash leaves, so that the master's
+            // restore converts it to the full format before the start.
             let mut empty = File::create(self.path("meta").join(format!("{METADATA}.back")))?;
             empty.write_all(b"MFSM NEW").and_then(|()| empty.sync_all())?;
         }
@@ -134,7 +136,8 @@ impl Node<'_> {
         Ok(format!("MASTER_HOST = {master}\nMASTER_PORT = {port}\nBIND_HOST = {own}\nMASTER_RECONNECTION_DELAY = 1\n"))
     }
 
-    /// It syncs every change to its log, and puts the copies of a chunk on different servers.
+    /// Ensures that the master is running, and returns its report. It is configured to sync every change to its log, and to put
+    /// the copies of a chunk on different servers.
     fn ensure_master(&self) -> io::Result<PartReport> {
         self.daemon("logger").stop()?;
         let (daemon, restore, Master { loggers, chunks, clients, .. }) =
@@ -174,7 +177,8 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
         if self.query_master().is_err() {
             return Ok(PartReport { orphaned: Some(metadata_version(&meta)), ..PartReport::default() });
         }
-        // The log of a former master does not continue in that of the new one.
+        // If the master has changed, start with an empty directory, because the new master's change log does not continue the old
+        // one's.
         let (follows, master) = (meta.join("master"), self.master.part.to_string());
         if fs::read_to_string(&follows).is_ok_and(|former| former != master) {
             daemon.stop()?;
@@ -204,7 +208,8 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
     }
 }
 
-/// Asks for the master's matrix of chunks: 11 goals by 11 numbers of copies, after a header of type and length.
+/// Counts the missing and under-replicated chunks by querying the master. Its reply is a header of type and length, then a matrix
+/// of 11 goals by 11 numbers of copies.
 fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
     const CLTOMA_CHUNKS_MATRIX: u32 = 516;
     const SIDE: usize = 11;
@@ -224,7 +229,7 @@ fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
     Ok(report)
 }
 
-/// The number of the last change that a metalogger has; 0 if it has no metadata to apply changes to.
+/// Returns the number of the last change that a metalogger has, or 0 if it has no metadata to apply changes to.
 fn metadata_version(meta: &Path) -> u64 {
     let last = |name: String| {
         let (mut log, mut tail) = (File::open(meta.join(name)).ok()?, Vec::new());

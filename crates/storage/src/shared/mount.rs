@@ -1,4 +1,4 @@
-//! Keeps a source mounted, and finds out whether it answers.
+//! Keeps a share or pool mounted, and probes whether the mount responds.
 
 use super::{
     context::{Context, Layout, create_private_dir, entries, remove, write_if_changed},
@@ -17,23 +17,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A mount that does not answer within this time hangs.
+/// A mount that does not respond within this time is considered hung.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
-/// A mount that has hung for this much longer is aborted if no container needs it. That lets stopped containers exit.
+/// How long a mount must have been hung before it is force-unmounted, provided that no container needs it. This lets stopped
+/// containers exit.
 const ABORT_AFTER: Duration = Duration::from_secs(10);
 
-/// How a source is mounted.
+/// How a share or pool is mounted.
 #[derive(Debug)]
 pub enum MountMethod {
-    /// By a program that takes the mount point as its last argument.
+    /// A FUSE program and its arguments. The mount point is appended as the last argument.
     Fuse(&'static str, Vec<String>),
-    /// By the kernel: see [`Order::Mount`].
+    /// A kernel NFS mount or bind mount: see [`Operation::Mount`].
     Kernel { from: String, options: Option<String> },
 }
 
 #[derive(Default)]
 pub struct MountMonitor {
-    /// Shared with a worker that has not ended yet. No second one is sent after it.
+    /// A token that a worker process holds until it exits. No second worker is started while one is still stuck.
     worker: Arc<()>,
     hung_since: Option<Instant>,
 }
@@ -42,7 +43,7 @@ pub fn daemon(layout: &Layout, name: &Name) -> Daemon {
     Daemon(layout.source_dir(name).join("mount"))
 }
 
-/// When the present mount first answered, in clock ticks since boot.
+/// Returns when the current mount first responded, in clock ticks since boot.
 pub fn mounted_since(layout: &Layout, name: &Name) -> Option<u64> {
     fs::read_to_string(daemon(layout, name).file("since")).ok()?.parse().ok()
 }
@@ -51,7 +52,7 @@ pub fn is_responsive(layout: &Layout, name: &Name) -> bool {
     worker::call_with_timeout::<serde::de::IgnoredAny>(&Operation::Probe(layout.mount_point(name)), PROBE_TIMEOUT, ()).is_ok()
 }
 
-/// Unmounts a source and its volumes.
+/// Unmounts a share or pool and its volumes.
 pub fn release(layout: &Layout, name: &Name, force: bool) -> io::Result<()> {
     let (client, root, home) = (daemon(layout, name), layout.mount_point(name), layout.source_dir(name));
     for (at, _) in mount_table::all()?.into_iter().rev().filter(|(point, _)| *point == root || point.starts_with(&home)) {
@@ -115,7 +116,7 @@ impl MountMonitor {
             return Err(io::Error::other("the mount was stale"));
         };
         if mounted_since(here.layout, here.name).is_none() {
-            // Linux has 100 ticks a second.
+            // Linux reports process start times in 100 ticks per second.
             let ticks = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME)?).as_millis() / 10;
             write_if_changed(&daemon(here.layout, here.name).file("since"), &ticks.to_string())?;
         }
@@ -130,7 +131,7 @@ fn mount_signature(client: &MountMethod) -> String {
     }
 }
 
-/// The mount has vanished, has lost its FUSE program, or leads to a former server.
+/// Whether the mount has disappeared, has lost its FUSE program, or points to a server that no longer has the data.
 fn is_broken(here: Context<'_>, client: &MountMethod) -> io::Result<bool> {
     let daemon = daemon(here.layout, here.name);
     let has_moved = fs::read_to_string(daemon.file("how")).is_ok_and(|known| known != mount_signature(client));

@@ -1,11 +1,12 @@
-//! The kernel's table of mounts. Reading it touches none of them.
+//! Reads the kernel's mount table, which does not access any mounted file system.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-/// Every mount point with the type of its file system, oldest first. The paths that matter here contain nothing that is escaped.
+/// Returns every mount point with its file system type, oldest first. Escapes are not decoded, because the paths that matter here
+/// contain none.
 pub fn all() -> io::Result<Vec<(PathBuf, String)>> {
     let entry = |line: &str| {
         let mut fields = line.split(' ').skip(1);

@@ -1,4 +1,4 @@
-//! Shares: exports of one nfs-ganesha for each server, or of the kernel's NFS server.
+//! Exports and mounts NFS shares. A server exports them through one nfs-ganesha process, or through the kernel's NFS server.
 
 use super::{
     check::is_kernel_nfs_running,
@@ -21,7 +21,7 @@ use std::{
     process::Command,
 };
 
-/// Where exportfs(8) finds further exports.
+/// The directory from which exportfs(8) reads additional exports.
 const EXPORTS_DIR: &str = "/etc/exports.d";
 
 fn daemon(layout: &Layout) -> Daemon {
@@ -39,7 +39,7 @@ fn clients(here: Context<'_>, share: &Share) -> Vec<Ipv4Addr> {
     share.clients.keys().chain([&share.server]).filter_map(|server| here.address(server).ok()).collect()
 }
 
-/// Exports the share if it is this server's.
+/// Exports the share if it is on this server, and returns its status.
 pub fn serve(here: Context<'_>, share: &Share, export_all: impl FnOnce() -> io::Result<()>) -> Vec<PartReport> {
     let serve = || {
         let exported = if share.export.kernel { export_by_kernel(here, share) } else { export_all() };
@@ -52,7 +52,8 @@ pub fn serve(here: Context<'_>, share: &Share, export_all: impl FnOnce() -> io::
     (share.server == *here.server).then(|| part::report(share.port(), serve())).into_iter().collect()
 }
 
-/// The share's own server binds the directory: NFS over loopback can deadlock when memory is short.
+/// Returns how to mount the share on this server, or `None` if it is not mounted here. The share's own server uses a bind mount,
+/// because NFS over loopback can deadlock when memory is low.
 pub fn client(here: Context<'_>, share: &Share) -> io::Result<Option<MountMethod>> {
     if share.server == *here.server {
         return Ok(require_data(share).ok().map(|()| MountMethod::Kernel { from: share.path.clone(), options: None }));
@@ -61,24 +62,24 @@ pub fn client(here: Context<'_>, share: &Share) -> io::Result<Option<MountMethod
     }
     let (address, own, port) = (here.address(&share.server)?, here.address(here.server)?, share.port());
     let from = if share.export.kernel { format!("{address}:{}", share.path) } else { format!("{address}:/{}", here.name) };
-    // A soft mount would lose writes when the server restarts.
+    // Use a hard mount, because a soft one would lose writes when the server restarts.
     Ok(Some(MountMethod::Kernel {
         from,
         options: Some(format!("vers=4.2,hard,timeo=50,retrans=3,addr={address},port={port},clientaddr={own}")),
     }))
 }
 
-/// Runs ganesha with all shares of this server, or stops it if there are none.
+/// Runs nfs-ganesha with all of this server's shares, or stops it if there are none.
 pub fn ensure_ganesha<'a>(layout: &Layout, all: impl Iterator<Item = Context<'a>>) -> io::Result<()> {
     let (daemon, exports): (_, String) = (daemon(layout), all.filter_map(export).collect());
     if exports.is_empty() {
         return daemon.stop();
     }
-    // Clients reclaim their locks from this after a reboot.
+    // The recovery directory is persistent, so that clients can reclaim their locks after a reboot.
     let recovery = layout.state.join("ganesha");
     create_private_dir(&recovery)?;
-    // Without the setting for the I/O flusher, version 6 exits on a server that lacks CAP_SYS_RESOURCE. The flag protects only NFS mounts
-    // over loopback, which Roost never makes. Older versions log the setting as unknown, and ignore it.
+    // Without `Allow_Set_Io_Flusher_Fail`, nfs-ganesha 6 exits on a server that lacks CAP_SYS_RESOURCE. The flusher flag protects
+    // only NFS mounts over loopback, which Roost never creates. Older versions log the setting as unknown and ignore it.
     let general = format!(
         "NFS_CORE_PARAM {{
     Protocols = 4; NFS_Port = {GANESHA_PORT}; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false;
@@ -99,7 +100,8 @@ MDCACHE {{ Dir_Chunk = 0; }}
     )
 }
 
-/// Ganesha caches nothing, because containers on its own server write past it. Root is not squashed, because images chown their data.
+/// Renders a share's nfs-ganesha `EXPORT` block. Caching is off, because containers on the share's own server bypass nfs-ganesha.
+/// Root is not squashed, because images chown their data.
 fn export(here: Context<'_>) -> Option<String> {
     let Source::Share(share) = &here.assigned.source else { return None };
     let (name, Share { number, path, .. }, clients) = (here.name, share, joined(clients(here, share), ", "));
@@ -119,7 +121,7 @@ fn exports_file(name: &Name) -> PathBuf {
     Path::new(EXPORTS_DIR).join(format!("roost-{name}.exports"))
 }
 
-/// The shares that the kernel exports.
+/// Returns the shares that Roost has exported through the kernel's NFS server.
 pub fn kernel_exports() -> impl Iterator<Item = Name> {
     entries(Path::new(EXPORTS_DIR)).filter_map(|file| file.strip_prefix("roost-")?.strip_suffix(".exports")?.parse().ok())
 }

@@ -1,4 +1,5 @@
-//! The directory of a pool's part. It is formatted once, after the manager has claimed it. If its disk is missing later, the part stays down.
+//! The directory that holds one part of a storage pool. It is formatted once, after the manager has claimed it. If its disk is
+//! missing later, the part stays down.
 
 use super::{
     context::Context,
@@ -16,9 +17,9 @@ use std::{
     path::Path,
 };
 
-/// The file that allows a part to be formatted.
+/// The marker file that allows a part's directory to be formatted.
 pub const CLAIM_FILE: &str = ".roost-claim";
-/// What that file is called afterwards.
+/// The marker file of a formatted part. The claim file is renamed to it after formatting.
 const FORMATTED_FILE: &str = ".roost-part";
 
 fn label(pool: &Name, port: u16) -> String {
@@ -35,7 +36,7 @@ fn has_marker(here: Context<'_>, part: &Part, file: &str) -> bool {
     fs::read_to_string(Path::new(&part.path).join(file)).is_ok_and(|text| text == label(here.name, part.port))
 }
 
-/// Calls `format` if the part is new. Fails if the directory is not this part's.
+/// Calls `format` if the part is new. Fails if the directory does not belong to this part.
 pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let path = Path::new(&part.path);
     if has_marker(here, part, CLAIM_FILE) {
@@ -52,12 +53,13 @@ pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<
     }))
 }
 
-/// One of a part's daemons.
+/// Returns the handle of the daemon that has this role for a part.
 pub fn daemon(here: Context<'_>, role: &str, part: &Part) -> Daemon {
     Daemon(here.file(&format!("{role}-{}", part.port)))
 }
 
-/// Serves each part of this server, by its index. Daemons of parts that have left the pool or lost their disk are stopped.
+/// Calls `serve` with the index of each part on this server, and returns their reports. First stops the daemons of parts that
+/// have left the pool or lost their disk.
 pub fn serve_all(
     here: Context<'_>,
     pool: &Pool,

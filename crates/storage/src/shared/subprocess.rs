@@ -1,4 +1,4 @@
-//! Short-lived programs with a deadline.
+//! Runs short-lived programs with a timeout.
 
 use api::{Error, error::sanitise_message};
 use nix::{
@@ -12,16 +12,16 @@ use std::{
     time::Duration,
 };
 
-/// Longer than a GlusterFS client stalls when a brick vanishes.
+/// The default timeout for a program. It is longer than a GlusterFS client stalls when a brick disappears.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Runs a program, and returns what it printed.
+/// Runs a program with the default timeout, and returns its standard output.
 pub fn run(command: &mut Command) -> io::Result<String> {
     run_with_timeout(command, DEFAULT_TIMEOUT, ())
 }
 
-/// Kills the program at the deadline. One that waits for FUSE survives even that, so another thread waits for it, and holds `token`
-/// until it is gone.
+/// Runs a program and kills it after `timeout`. A process that is blocked on FUSE survives even SIGKILL, so a separate thread
+/// waits for it and holds `token` until it has exited.
 pub fn run_with_timeout(command: &mut Command, timeout: Duration, token: impl Send + 'static) -> io::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -55,7 +55,7 @@ pub fn error_message(error: &io::Error) -> String {
     sanitise_message(error.to_string())
 }
 
-/// Keeps the kind of an error that has one.
+/// Converts an I/O error into an API error. A wrapped API error is returned unchanged, so it keeps its kind.
 pub fn to_api_error(error: io::Error) -> Error {
     error.downcast().unwrap_or_else(|error| Error::failed(error_message(&error)))
 }

@@ -1,7 +1,7 @@
-//! The volume drivers `nfs`, `gluster` and `moosefs`. A volume is a directory of its source, or a whole share.
+//! The volume drivers `nfs`, `gluster` and `moosefs`. A volume is a directory in a share or pool, or a whole share.
 //!
-//! The volume's path is a link to a bind mount below the run directory. Without the mount the link dangles, so nothing is ever written to
-//! an empty directory on the server's own disk.
+//! The volume's path is a symlink to a bind mount below the run directory. Without the mount the link dangles, so nothing is ever
+//! written to an empty directory on the server's own disk.
 
 use super::{
     context::{Layout, entries, remove},
@@ -18,9 +18,10 @@ use std::{
     time::Duration,
 };
 
-/// A pod's start holds up other starts, so it waits for its storage only briefly, and is tried again.
+/// The timeout for attaching a shared volume. It is short because one pod's start delays the others, and a failed start is
+/// retried.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest time for deleting a volume's files. The next try goes on where this one was stopped.
+/// The timeout for deleting a volume's files. The next attempt continues where this one stopped.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct SharedVolumes {
@@ -32,7 +33,7 @@ fn bind_point(layout: &Layout, source: &Name, volume: &str) -> PathBuf {
     layout.source_dir(source).join(VOLUMES_DIR).join(volume)
 }
 
-/// The volumes that have a link here, each with its source.
+/// Returns the shared volumes that have a symlink on this server, each with its share or pool.
 pub fn links(layout: &Layout) -> impl Iterator<Item = (Name, String)> {
     let volumes = layout.state.join(VOLUMES_DIR);
     entries(&volumes).filter_map(move |volume| {
@@ -41,7 +42,7 @@ pub fn links(layout: &Layout) -> impl Iterator<Item = (Name, String)> {
     })
 }
 
-/// Removes the links and bind mounts of a source's volumes, except these.
+/// Removes the symlinks and bind mounts of a share's or pool's volumes, except those in `kept`.
 pub fn detach_except(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> io::Result<()> {
     for (_, volume) in links(layout).filter(|(source, volume)| source == name && !kept.contains(volume)) {
         remove(&layout.state.join(VOLUMES_DIR).join(&volume))?;
@@ -51,7 +52,8 @@ pub fn detach_except(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> i
 }
 
 impl SharedVolumes {
-    /// Does something with the volume's source and its mount point, and names both in an error.
+    /// Runs `work` with the name and mount point of the volume's share or pool. Any error is prefixed with the names of the
+    /// volume and of that source.
     fn with_source(&self, site: &VolumeLocation, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
         let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
         let word = if self.driver == Driver::Nfs { "share" } else { "pool" };

@@ -1,4 +1,4 @@
-//! `roost mount-worker`: a process for one operation that can hang on a storage server.
+//! The `roost mount-worker` process, which performs one file system operation that can hang on a storage server.
 
 use super::{
     check::check,
@@ -28,31 +28,31 @@ use std::{
     time::Duration,
 };
 
-/// The directory of a source that holds its volumes.
+/// The directory inside a share or pool that holds its volumes.
 pub const VOLUMES: &str = ".volumes";
 
 #[derive(Serialize, Deserialize)]
 pub enum Operation {
     Check(Check),
-    /// Mounts NFS with these options. Without any it binds a directory.
+    /// Mounts an NFS export with these options. If `options` is `None`, it bind-mounts a directory instead.
     Mount {
         from: String,
         options: Option<String>,
         at: PathBuf,
     },
-    /// Also removes the mount point. `force` fails the requests that wait for the server.
+    /// Unmounts and removes a mount point. `force` aborts the requests that are waiting for the server.
     Unmount {
         at: PathBuf,
         force: bool,
     },
-    /// Answers with the size, or with nothing if the mount is stale.
+    /// Returns the file system's size and usage, or nothing if the mount is stale.
     Probe(PathBuf),
     SetAttribute {
         path: PathBuf,
         key: String,
         value: String,
     },
-    /// Gives a new replica set of GlusterFS its share in every directory, and then creates the file `done`.
+    /// Adds a new GlusterFS replica set to the layout of every directory, and then creates the file `done`.
     LayOut {
         root: PathBuf,
         set: String,
@@ -63,7 +63,7 @@ pub enum Operation {
         volume: String,
         storage: Storage,
     },
-    /// Binds a volume, or the whole source.
+    /// Bind-mounts a volume at `at`, or the whole share if `volume` is `None`.
     Bind {
         root: PathBuf,
         volume: Option<String>,
@@ -94,7 +94,7 @@ pub fn call_with_timeout<T: DeserializeOwned>(
     serde_json::from_str::<Result<T, Error>>(&answer)?.map_err(io::Error::other)
 }
 
-/// Carries out the order in the process's last argument, and prints the outcome. Returns the exit code.
+/// Performs the operation in the process's last argument, and prints the result as JSON. Returns the exit code.
 pub fn main() -> u8 {
     let operation = serde_json::from_str(&std::env::args().next_back().unwrap_or_default());
     let outcome = operation.map_err(io::Error::from).and_then(execute).map_err(subprocess::to_api_error);
@@ -137,7 +137,8 @@ fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
     fs::write(done, "")
 }
 
-/// Children come first. A new layout hides from listings the subdirectories that the new set does not have yet.
+/// Fixes the layout of a directory tree, children first. A parent's new layout would hide from listings the subdirectories that
+/// the new replica set does not have yet.
 fn lay_out_tree(directory: &Path) -> io::Result<()> {
     let walk = || {
         let mut below = Vec::new();
@@ -148,7 +149,7 @@ fn lay_out_tree(directory: &Path) -> io::Result<()> {
         below.iter().try_for_each(|path| lay_out_tree(path))?;
         xattr::set(directory, "distribute.fix.layout", b"yes")
     };
-    // Containers go on removing directories.
+    // Ignore missing directories, because containers keep removing some during the walk.
     walk().or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
@@ -157,7 +158,7 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
         Err(Errno::ESTALE) => return Ok(None),
         other => other?,
     };
-    // As df counts: reserved blocks are neither used nor free.
+    // Count as `df` does: reserved blocks are neither used nor free.
     let usable = room.blocks().saturating_sub(room.blocks_free()) + room.blocks_available();
     let free =
         (room.blocks_available() * 100).checked_div(usable).ok_or_else(|| io::Error::other("no storage server is connected"))?;
@@ -170,12 +171,13 @@ fn unmount(at: &Path, force: bool) -> io::Result<()> {
     remove(at)
 }
 
-/// Changes directory without following a link: a container that mounts a whole share can put one there.
+/// Changes the working directory without following a symlink, which a container that mounts the whole share could have planted.
 fn enter(directory: &str) -> io::Result<()> {
     Ok(fchdir(open(directory, OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW, Mode::empty())?)?)
 }
 
-/// An empty mount point must never pass for the source.
+/// Changes the working directory to a share's or pool's mount point. Fails if nothing is mounted there, so that the empty
+/// directory is never used in its place.
 fn enter_source(root: &Path) -> io::Result<()> {
     let absent = || io::Error::other(Error::not_placed("it is not mounted"));
     mount_table::is_mounted(root)?.then_some(()).ok_or_else(absent)?;
@@ -193,8 +195,8 @@ fn create(root: &Path, volume: &str, storage: &Storage) -> io::Result<()> {
     fs::set_permissions(".", fs::Permissions::from_mode(storage.mode.unwrap_or(0o755)))
 }
 
-/// After a GlusterFS pool has changed, the kernel drops the names above a bound directory. The mount still works, but no container can
-/// bind it again. Only a try shows that.
+/// Tests whether `source` can still be bind-mounted, by trying it at `probe`. After a GlusterFS pool has changed, the kernel
+/// drops the directory entries above a bound directory. The mount still works, but no container can bind it again.
 fn can_be_bound(source: &Path, probe: &Path) -> io::Result<bool> {
     fs::create_dir_all(probe)?;
     let bound = mount(Some(source), probe, None::<&str>, MsFlags::MS_BIND, None::<&str>);
@@ -208,7 +210,7 @@ fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
             .and_then(|()| enter(volume))
             .map_err(|error| io::Error::other(format!("cannot open {VOLUMES}/{volume}: {error}")))?;
     }
-    // Pods that start together bind the same volume.
+    // Take a lock, because pods that start together may bind the same volume.
     let binds = at.parent().unwrap_or(at);
     let turn = create_private_dir(binds).and_then(|()| File::open(binds))?;
     turn.lock()?;

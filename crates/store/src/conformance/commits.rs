@@ -1,11 +1,11 @@
-//! Laws of commits and reads.
+//! The conformance tests for commits and reads.
 
 use super::{Outcome, Violation, expect_eq};
 use crate::{Commit, Entry, KeyState, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES, Store, StoreError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-/// Committing this must be refused because of `key`.
+/// Checks that `commit` is rejected by the guard on `key`. Returns the key's expected and actual states.
 async fn expect_refused(store: &dyn Store, commit: Commit, key: &str) -> Outcome<(KeyState, KeyState)> {
     match store.commit(commit.clone()).await {
         Err(StoreError::Refused { key: found, expected, found: state }) => {
@@ -62,7 +62,7 @@ pub(super) async fn guards(store: Box<dyn Store>) -> Outcome {
     let second = store.commit(Commit::new().if_exists("a").if_unchanged("a", first).if_absent("b").put("a", "2")).await?;
     let outcome = expect_refused(store, Commit::new().if_exists("a").if_unchanged("a", first).put("a", "3"), "a").await?;
     expect_eq("unchanged, but it was", &outcome, &(KeyState::At(first), KeyState::At(second)))?;
-    // A key that went and came back is another.
+    // A key that was deleted and recreated has a new revision, even with the same value.
     store.commit(Commit::new().delete("a")).await?;
     let fourth = store.commit(Commit::new().if_absent("a").put("a", "2")).await?;
     expect_refused(store, Commit::new().if_unchanged("a", second), "a").await?;
@@ -125,12 +125,12 @@ pub(super) async fn fencing(store: Box<dyn Store>) -> Outcome {
     let first = store.commit(Commit::new().if_absent("leader").put("leader", "one")).await?;
     store.commit(Commit::new().if_unchanged("leader", first).put("plan", "of one")).await?;
     let second = store.commit(Commit::new().if_unchanged("leader", first).put("leader", "two")).await?;
-    // The first leader has not heard yet.
+    // The first leader commits again, without having seen that it was replaced.
     let late = Commit::new().if_unchanged("leader", first).put("plan", "of one, too late");
     let outcome = expect_refused(store.as_ref(), late, "leader").await?;
     expect_eq("the refusal", &outcome, &(KeyState::At(first), KeyState::At(second)))?;
     store.commit(Commit::new().if_unchanged("leader", second).put("plan", "of two")).await?;
-    // Being elected again is another term, even with the same words.
+    // Re-electing the first leader starts a new term, even though the key has its old value again.
     let third = store.commit(Commit::new().if_unchanged("leader", second).put("leader", "one")).await?;
     expect_refused(store.as_ref(), Commit::new().if_unchanged("leader", first).put("plan", "of one, much too late"), "leader")
         .await?;

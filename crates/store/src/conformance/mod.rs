@@ -1,4 +1,4 @@
-//! The conformance suite: one function per law of the contract. Every store must pass all of them.
+//! The conformance suite, with one function for each property of [`Store`]. Every implementation must pass all of them.
 
 mod commits;
 mod watches;
@@ -6,10 +6,10 @@ mod watches;
 use crate::{BoxFuture, Event, Store, StoreError, Watch};
 use std::{fmt, time::Duration};
 
-/// How long a law waits for something that must come. Generous: machines that run tests are busy.
+/// How long a test waits for an expected event. It is generous because test machines are busy.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A law does not hold: a sentence saying how.
+/// The error for a property that does not hold, with a description of the failure.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Violation(String);
@@ -23,7 +23,7 @@ impl From<StoreError> for Violation {
 type Outcome<T = ()> = Result<T, Violation>;
 type Property = fn(Box<dyn Store>) -> BoxFuture<'static, Outcome>;
 
-/// The laws by name.
+/// All properties of a store, each with its description.
 const PROPERTIES: &[(&str, Property)] = &[
     ("a commit is seen by every later read", |s| Box::pin(commits::read_your_writes(s))),
     ("every successful commit raises the revision by one", |s| Box::pin(commits::revisions_rise_by_one(s))),
@@ -44,7 +44,7 @@ const PROPERTIES: &[(&str, Property)] = &[
     ("watches end with the store", |s| Box::pin(watches::end_with_the_store(s))),
 ];
 
-/// Puts stores to the test, a fresh and empty one for each law. Panics with the law's name if one does not hold.
+/// Checks every property, each on a new, empty store from `make`. Panics with the property's description if one does not hold.
 pub async fn run(make: impl AsyncFn() -> Box<dyn Store>) {
     for (name, law) in PROPERTIES {
         if let Err(broken) = law(make().await).await {
@@ -53,12 +53,12 @@ pub async fn run(make: impl AsyncFn() -> Box<dyn Store>) {
     }
 }
 
-/// `found` must be `expected`.
+/// Fails with a message that includes `what`, unless `found` equals `expected`.
 fn expect_eq<T: PartialEq + fmt::Debug>(what: &str, found: &T, expected: &T) -> Outcome {
     if found == expected { Ok(()) } else { Err(Violation(format!("{what}: found {found:?}, expected {expected:?}"))) }
 }
 
-/// The next event, which must come.
+/// Returns a watch's next event. Fails if none arrives within [`EVENT_TIMEOUT`].
 async fn next_event(watch: &mut Watch) -> Outcome<Event> {
     let event = tokio::time::timeout(EVENT_TIMEOUT, watch.next()).await;
     Ok(event.map_err(|_| Violation(format!("no event within {EVENT_TIMEOUT:?}")))??)

@@ -1,4 +1,4 @@
-//! Laws of watches.
+//! The conformance tests for watches.
 
 use super::{EVENT_TIMEOUT, Outcome, Violation, expect_eq, next_event};
 use crate::{Commit, Entry, Event, Revision, Store, StoreError, Watch};
@@ -14,7 +14,7 @@ fn put(key: &str, value: &str, revision: Revision) -> Event {
     Event::Changed { revision, puts: vec![entry(key, value, revision)], deletes: Vec::new() }
 }
 
-/// What a watcher believes, from what it was told.
+/// A copy of the store's entries that a watcher builds from its events.
 #[derive(Default)]
 struct Replica {
     revision: Revision,
@@ -89,7 +89,7 @@ pub(super) async fn its_prefix_only(store: Box<dyn Store>) -> Outcome {
     expect_eq("first event", &next_event(&mut watch).await?, &changed)
 }
 
-/// Every commit's own revision, from many clients at once.
+/// Commits from eight concurrent clients, and returns the revisions of the successful commits.
 async fn busy_clients(store: &dyn Store) -> Outcome<Vec<Revision>> {
     let clients = (0..8).map(async |client| {
         let mut revisions = Vec::new();
@@ -117,7 +117,7 @@ async fn watched_revisions(mut watch: Watch, until: Revision) -> Outcome<Vec<Rev
 
 pub(super) async fn in_order(store: Box<dyn Store>) -> Outcome {
     let from = store.commit(Commit::new().put("n/last", "")).await?;
-    // A fifth of the commits is refused, so that refusals among the others are seen to leave no gap.
+    // A fifth of the commits are rejected, to check that rejections leave no gap in the revisions.
     let until = from + 8 * 20;
     let mut watches = Vec::new();
     for prefix in ["", "n/", "n/last"] {

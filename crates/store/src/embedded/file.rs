@@ -1,4 +1,4 @@
-//! The file: how it is made, what is in it, how it is read.
+//! Creates, opens and reads the embedded store's database file, and defines its tables.
 
 use super::{FILE_FORMAT, preallocation::PreallocatedFile};
 use crate::{Entry, Result, Revision, StoreError};
@@ -12,28 +12,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Keys, each with the revision of its last change and its value.
+/// The table of keys, each with the revision of its last change and its value.
 pub(super) const ENTRIES: TableDefinition<&str, (u64, &[u8])> = TableDefinition::new("entries");
-/// Numbers about the whole: [`FORMAT`], [`HISTORY`], [`REVISION`].
+/// The table of store-wide metadata: [`FORMAT`], [`HISTORY`] and [`REVISION`].
 pub(super) const NUMBERS: TableDefinition<&str, u64> = TableDefinition::new("numbers");
-/// Which layout the file has.
+/// The metadata key for the file's format version.
 const FORMAT: &str = "format";
-/// Random, given when the file was made.
+/// The metadata key for the random id that the file got when it was created.
 const HISTORY: &str = "history";
-/// The newest commit's revision.
+/// The metadata key for the revision of the latest commit.
 pub(super) const REVISION: &str = "revision";
 
-/// Memory for pages. Small, for manager and agent must idle under 40 MB together; the kernel caches the file anyway.
+/// The size of redb's page cache. It is small because the manager and the agent together must idle under 40 MB, and the kernel
+/// caches the file anyway.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// A file that is open and of a known format.
+/// An open database of a supported format, with its metadata.
 pub(super) struct Opened {
     pub(super) database: Database,
     pub(super) revision: Revision,
     pub(super) history: u64,
 }
 
-/// Opens the file, or makes it.
+/// Opens the store's file, and creates it first if it does not exist.
 pub(super) fn open(path: &Path) -> Result<Opened> {
     let failed = |cause: String| StoreError::Io { path: path.display().to_string(), cause };
     if !path.exists() {
@@ -49,7 +50,7 @@ pub(super) fn open(path: &Path) -> Result<Opened> {
 
 fn open_database(path: &Path, create: bool) -> Result<Database, String> {
     let mut options = OpenOptions::new();
-    // Owner only: there are keys and tokens in it.
+    // Only the owner may read the file, because it contains keys and tokens.
     let file = options.read(true).write(true).create_new(create).mode(0o600).open(path).map_err(|e| e.to_string())?;
     match file.try_lock() {
         Ok(()) => {}
@@ -60,8 +61,8 @@ fn open_database(path: &Path, create: bool) -> Result<Database, String> {
     Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(roomy).map_err(|e| e.to_string())
 }
 
-/// Makes an empty store beside the path and moves it there when it is whole: a process killed on the way leaves nothing
-/// that looks like a store. The lock on the directory keeps two processes from doing so at once.
+/// Creates an empty store under a temporary name and then renames it to `path`, so that a killed process never leaves a partial
+/// store. A lock on the directory keeps two processes from doing this at once.
 fn create(path: &Path) -> Result<(), String> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -99,24 +100,24 @@ fn initialise(database: &Database) -> Result<(), redb::Error> {
     Ok(transaction.commit()?)
 }
 
-/// [`FORMAT`], [`HISTORY`], [`REVISION`].
+/// Reads the [`FORMAT`], [`HISTORY`] and [`REVISION`] metadata, in that order.
 fn numbers(database: &Database) -> Result<[u64; 3], redb::Error> {
     let table = database.begin_read()?.open_table(NUMBERS)?;
     Ok([number(&table, FORMAT)?, number(&table, HISTORY)?, number(&table, REVISION)?])
 }
 
-/// A number that every store has.
+/// Reads one metadata value. A missing value means that the store is corrupt.
 pub(super) fn number(table: &impl ReadableTable<&'static str, u64>, name: &str) -> Result<u64, redb::Error> {
     let found = table.get(name)?.ok_or_else(|| redb::Error::Corrupted(format!("the number `{name}` is missing")))?;
     Ok(found.value())
 }
 
-/// The newest commit's revision.
+/// Returns the revision of the latest commit.
 pub(super) fn revision(database: &Database) -> Result<Revision, redb::Error> {
     number(&database.begin_read()?.open_table(NUMBERS)?, REVISION)
 }
 
-/// One key.
+/// Reads the entry for one key.
 pub(super) fn get(database: &Database, key: String) -> Result<Option<Entry>, redb::Error> {
     let table = database.begin_read()?.open_table(ENTRIES)?;
     let found = table.get(key.as_str())?;
@@ -126,7 +127,7 @@ pub(super) fn get(database: &Database, key: String) -> Result<Option<Entry>, red
     }))
 }
 
-/// Everything below a prefix, and the revision it is from.
+/// Reads all entries whose key starts with `prefix`, and the revision at which they were read.
 pub(super) fn read_prefix(database: &Database, prefix: &str) -> Result<(Revision, Vec<Entry>), redb::Error> {
     let transaction = database.begin_read()?;
     let revision = number(&transaction.open_table(NUMBERS)?, REVISION)?;

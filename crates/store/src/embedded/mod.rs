@@ -1,8 +1,8 @@
-//! The store of a lone manager: one file, pure Rust underneath (redb), nothing to set up.
+//! The store for a single manager: one file in redb, a pure-Rust database that needs no set-up.
 //!
-//! One thread writes. It takes whatever commits are queued and makes them durable together (group commit), so that many
-//! clients share the cost of one flush; each is still checked on its own against the state the ones before it left.
-//! Readers never wait for the writer.
+//! One thread does all writes. It makes all queued commits durable together (group commit), so that many clients share the cost
+//! of one flush. Each commit is still checked separately, against the state that the previous ones left. Readers never wait for
+//! the writer.
 
 mod file;
 mod preallocation;
@@ -19,24 +19,24 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use writer::Queued;
 
-/// The newest format of the file this version reads and writes. An older one is converted when it is opened, once there is
-/// one; a newer one is refused.
+/// The newest file format that this version reads and writes. A file in a newer format is rejected. No older format exists yet,
+/// and one would be converted on opening.
 pub const FILE_FORMAT: u64 = 1;
-/// Most commits that wait for the writer; further ones wait for a place in the queue.
+/// The maximum number of commits in the writer's queue. Further commits wait until the queue has space.
 pub const MAX_QUEUED: usize = 1_024;
 
-/// A durable store in a file. Reads and watches need a tokio runtime around them.
+/// A durable store in a file. Reads and watches must run inside a Tokio runtime.
 ///
-/// Dropping it waits for the commits that are queued, ends its watches, and closes the file.
+/// Dropping the store waits for the queued commits, ends its watches and closes the file.
 pub struct Embedded {
     shared: Arc<SharedState>,
     history: u64,
-    /// None only while being dropped.
+    /// The queue to the writer thread. It is `None` only while the store is being dropped.
     queue: Option<mpsc::Sender<Queued>>,
     writer: Option<JoinHandle<()>>,
 }
 
-/// What readers, watchers and the writer share.
+/// The state that readers, watchers and the writer thread share.
 struct SharedState {
     database: Database,
     path: String,
@@ -63,10 +63,10 @@ impl Source for SharedState {
 }
 
 impl Embedded {
-    /// Opens the store in this file, or makes it. Its directory must be there; the file is readable by its owner only.
+    /// Opens the store in this file, or creates it with access for its owner only. The file's directory must exist.
     ///
-    /// Errors: [`StoreError::Format`] if a newer version wrote it, [`StoreError::Io`] if another process has it open, if it
-    /// is not a store, or if the disk fails.
+    /// Fails with [`StoreError::Format`] if a newer version wrote the file. Fails with [`StoreError::Io`] if another process has
+    /// it open, if it is not a store, or if the disk fails.
     pub fn open(path: &Path) -> Result<Self> {
         let opened = file::open(path)?;
         let log = Arc::new(ChangeLog::new(opened.revision));
@@ -76,7 +76,7 @@ impl Embedded {
         Ok(Self { shared, history: opened.history, queue: Some(queue), writer: Some(writer) })
     }
 
-    /// A random number this store was given when it was made: revisions of different histories mean nothing to each other.
+    /// Returns the random id that this store got when it was created. Revisions of stores with different ids are not comparable.
     pub const fn history_id(&self) -> u64 {
         self.history
     }
@@ -107,7 +107,7 @@ impl Store for Embedded {
     fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>> {
         let prefix = prefix.to_owned();
         Box::pin(async move {
-            // The file's revision, not the log's: a reader may have seen a commit that is on its way into the log.
+            // Use the file's revision, not the change log's, because a reader may have seen a commit that is not in the log yet.
             let revision = Arc::clone(&self.shared).blocking(file::revision).await?;
             let source: Weak<SharedState> = Arc::downgrade(&self.shared);
             Ok(Watch::new(&prefix, (from > 0 && from <= revision).then_some(from), &self.shared.log, source))
@@ -117,7 +117,8 @@ impl Store for Embedded {
 
 impl Drop for Embedded {
     fn drop(&mut self) {
-        // Without senders the writer ends when the queue is empty. A writer that panicked has been noticed by everybody.
+        // Without senders, the writer exits once the queue is empty. A panic of the writer is ignored here, because its clients
+        // have already received errors.
         self.queue = None;
         if let Some(writer) = self.writer.take() {
             let _ = writer.join();

@@ -1,8 +1,8 @@
-//! The store's file as the database writes it: with room on the disk for all that is in it, and for its next growth.
+//! A redb storage backend that preallocates disk space for the whole file and for its next growth.
 //!
-//! A database that meets a full disk in the middle of a write can be used no more until it is opened again. So the blocks of the
-//! whole file are taken when it grows, and those of the growth after it at the same time: behind the file's end, where they cost
-//! nothing but their place. When the disk is full the cluster's state can still change, and what fills the disk can be removed.
+//! If redb hits a full disk during a write, the database is unusable until it is reopened. So whenever the file grows, its blocks
+//! are allocated, and those for the following growth are reserved beyond its end. The cluster state can then still change on a
+//! full disk, which lets the user remove whatever filled it.
 
 use base::sync::IgnorePoison as _;
 use nix::{
@@ -18,33 +18,34 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Room kept beyond twice the file, which is what a database grows to: 1 MiB for a large value that comes just then.
+/// The space reserved in addition to twice the file's length, which is the size that redb grows to. This 1 MiB allows for a large
+/// value that arrives just then.
 const EXTRA_RESERVE_BYTES: u64 = 1 << 20;
-/// A disk that had no room is asked again after this time.
+/// How long to wait before retrying a reservation that failed for lack of space.
 const RESERVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A file with room for itself. Who opens it has locked it.
+/// A database file with disk space reserved for its growth. The caller must have locked the file.
 #[derive(Debug)]
 pub(super) struct PreallocatedFile {
     file: File,
     reservation: Mutex<Reservation>,
 }
 
-/// Room behind the end.
+/// The state of the disk space that is reserved beyond the file's end.
 #[derive(Debug)]
 enum Reservation {
-    /// Up to this byte.
+    /// Space is reserved up to this offset.
     UpTo(u64),
-    /// The disk had none at that time.
+    /// The last reservation failed at this time.
     Failed(Instant),
 }
 
 impl PreallocatedFile {
-    /// Takes the room that is missing. That there is none is no reason not to open a store.
+    /// Wraps `file` and reserves any missing space. A failed reservation is ignored, so that a store opens even on a full disk.
     pub(super) fn new(file: File) -> io::Result<Self> {
         let length = file.metadata()?.len();
         if length > 0 {
-            // One of an earlier version has holes.
+            // Fill the holes in a sparse file that an earlier version wrote.
             let _ = allocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, length);
         }
         let roomy = Self { file, reservation: Mutex::new(Reservation::UpTo(0)) };
@@ -68,7 +69,7 @@ impl PreallocatedFile {
     }
 }
 
-/// Blocks for everything up to this byte. A file system that cannot do so has given what it can.
+/// Allocates the file's blocks up to `length`. A file system without `fallocate` support counts as success.
 fn allocate(file: &File, flags: FallocateFlags, length: u64) -> io::Result<()> {
     let length = i64::try_from(length).map_err(io::Error::other)?;
     match fallocate(file, flags, 0, length) {
@@ -90,7 +91,7 @@ impl StorageBackend for PreallocatedFile {
         if length > self.len()? {
             allocate(&self.file, FallocateFlags::empty(), length)?;
         } else {
-            // What was taken behind the end goes with the rest.
+            // Truncating the file also frees the space reserved beyond its end.
             *self.reservation.lock().ignore_poison() = Reservation::UpTo(0);
         }
         self.file.set_len(length)?;

@@ -1,4 +1,4 @@
-//! The file: formats, locks, being opened again.
+//! Tests of the embedded store's file: format versions, locking and reopening.
 
 use super::*;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,7 +24,7 @@ async fn what_was_committed_is_there_when_opened_again() {
     let store = Embedded::open(&path).unwrap();
     assert_eq!((store.read("").await.unwrap(), store.history_id()), (before, history));
     assert_eq!(store.commit(Commit::new().if_unchanged("b", 1)).await, Ok(3));
-    // What came before is not in memory any more.
+    // Changes from before the reopening are no longer in memory, so the watch starts over.
     let mut old = store.watch("b", 1).await.unwrap();
     assert!(matches!(old.next().await, Ok(crate::Event::StartOver { revision: 3, .. })));
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);

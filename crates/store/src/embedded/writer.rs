@@ -1,4 +1,4 @@
-//! The one thread that writes: takes what is queued and makes it durable in one transaction.
+//! The embedded store's writer thread, which commits each batch of queued commits in one transaction.
 
 use super::{
     SharedState,
@@ -16,26 +16,27 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-/// Most commits in one transaction: enough to share a flush among, few enough that the first does not wait long.
+/// The maximum number of commits in one transaction. It is large enough to share the cost of a flush, and small enough that the
+/// first commit does not wait long.
 const MAX_BATCH: usize = 256;
-/// A transaction takes no further commit once it has this many bytes: 16 MiB.
+/// The size in bytes (16 MiB) at which a transaction accepts no further commits.
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
-/// A commit that waits for the writer.
+/// A commit in the writer's queue.
 pub(super) struct Queued {
     pub(super) commit: Prepared,
-    /// Whoever waits may have gone; the commit is done all the same.
+    /// The channel for the commit's result. The commit is applied even if the receiver has been dropped.
     pub(super) reply: oneshot::Sender<Result<Revision>>,
 }
 
-/// Starts the thread. It ends when the queue's senders are gone and the queue is empty.
+/// Starts the writer thread. It exits when all senders are dropped and the queue is empty.
 pub(super) fn start(shared: Arc<SharedState>, queue: mpsc::Receiver<Queued>) -> Result<JoinHandle<()>> {
     let path = shared.path.clone();
     let thread = Builder::new().name("store-writer".to_owned()).spawn(move || write_all(&shared, queue));
     thread.map_err(|e| StoreError::Io { path, cause: format!("cannot start the writer thread: {e}") })
 }
 
-/// Closes the log however the writer ends, so that no watcher waits for ever.
+/// A guard that closes the change log however the writer exits, so that no watcher waits for ever.
 struct CloseOnDrop<'a>(&'a ChangeLog);
 
 impl Drop for CloseOnDrop<'_> {
@@ -55,14 +56,14 @@ fn write_all(shared: &SharedState, mut queue: mpsc::Receiver<Queued>) {
                 let error = shared.io_error(e);
                 tracing::error!(%error, commits = replies.len(), "commits failed");
                 replies.into_iter().for_each(|reply| drop(reply.send(Err(error.clone()))));
-                // The database can be used no more, not even read, until it is opened again. Whose store it is sees it closed.
+                // The database cannot even be read until it is reopened. Exit, so that its owner sees a closed store.
                 return;
             }
         }
     }
 }
 
-/// What is queued now, within the bounds of a batch.
+/// Collects `first` and the commits that are already queued into a batch, up to the batch limits.
 fn collect_batch(first: Queued, queue: &mut mpsc::Receiver<Queued>) -> Vec<Queued> {
     let mut bytes = first.commit.bytes;
     let mut batch = vec![first];
@@ -74,7 +75,7 @@ fn collect_batch(first: Queued, queue: &mut mpsc::Receiver<Queued>) -> Vec<Queue
     batch
 }
 
-/// Watchers first: who is told of its own commit finds it in every watch.
+/// Adds each change to the change log and then replies to its client, so that an acknowledged commit is visible in every watch.
 fn publish_results(log: &ChangeLog, outcomes: Vec<Result<Change>>, replies: Vec<oneshot::Sender<Result<Revision>>>) {
     for (outcome, reply) in outcomes.into_iter().zip(replies) {
         let told = outcome.map(|change| {
@@ -86,7 +87,8 @@ fn publish_results(log: &ChangeLog, outcomes: Vec<Result<Change>>, replies: Vec<
     }
 }
 
-/// Does a batch: durable when this returns. The outcomes are in the order of the commits; an error is of the whole batch.
+/// Writes a batch in one transaction, which is durable on return. The results are in the order of the commits. An outer error
+/// applies to the whole batch.
 fn write(database: &Database, commits: Vec<Prepared>) -> Result<Vec<Result<Change>>, redb::Error> {
     let transaction = database.begin_write()?;
     let mut outcomes = Vec::with_capacity(commits.len());
@@ -112,7 +114,7 @@ fn write(database: &Database, commits: Vec<Prepared>) -> Result<Vec<Result<Chang
     Ok(outcomes)
 }
 
-/// Refused or failed.
+/// Why a commit's guard check did not succeed: a guard does not hold, or the database failed.
 enum CheckError {
     Refused(StoreError),
     Failed(redb::Error),
@@ -130,7 +132,7 @@ impl From<redb::StorageError> for CheckError {
     }
 }
 
-/// Does one commit within the transaction, or refuses it, having written nothing.
+/// Applies one commit within the transaction. If a guard does not hold, it writes nothing and returns the inner error.
 fn apply(
     entries: &mut Table<'_, &str, (u64, &[u8])>,
     commit: Prepared,

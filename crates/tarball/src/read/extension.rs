@@ -1,17 +1,17 @@
-//! What precedes or completes a tar header: GNU long names, pax records, maps of sparse files.
+//! Parses the extensions of a tar header: GNU long names, pax records and the maps of sparse files.
 
 use super::{Entry, Kind};
 use crate::Time;
 use tar::{EntryType, GnuSparseHeader, Header};
 
-/// Pax keys of extended attributes begin so (the form GNU tar, star and Go's archive/tar share).
+/// The prefix of pax keys that hold extended attributes. GNU tar, star and Go's archive/tar all use it.
 const XATTR_PREFIX: &[u8] = b"SCHILY.xattr.";
-/// Attributes that are taken, by name: file capabilities and access control lists (acl(5)). Users' own are taken as well.
+/// The extended attributes accepted from an archive, besides `user.*`: file capabilities and access control lists (acl(5)).
 const ALLOWED_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
-/// What overlays note beside files in user namespaces: none of an archive's business.
+/// The prefix of overlayfs's own attributes in user namespaces. An archive must not be able to set them.
 const OVERLAY_PREFIX: &[u8] = b"user.overlay.";
 
-/// What extension headers said about the entry to come.
+/// The values that extension headers have set for the next entry.
 #[derive(Default)]
 pub struct Extension {
     seen: bool,
@@ -25,15 +25,15 @@ pub struct Extension {
 }
 
 impl Extension {
-    /// Nothing was said.
+    /// Whether no extension header has been read for the next entry.
     pub const fn is_empty(&self) -> bool {
         !self.seen
     }
 
-    /// Takes in the data of one extension header.
+    /// Parses the data of one extension header and stores its values.
     pub fn parse_header(&mut self, kind: EntryType, mut text: Vec<u8>) -> Result<(), String> {
         match kind {
-            // Comments and defaults for the whole archive; none in use concerns us.
+            // Global headers hold comments and archive-wide defaults. None that is used in practice matters here.
             EntryType::XGlobalHeader => return Ok(()),
             EntryType::XHeader => for_each_record(&text, |key, value| self.apply_record(key, value))?,
             long => {
@@ -72,7 +72,8 @@ fn is_allowed_xattr(name: &[u8]) -> bool {
     ALLOWED_XATTRS.contains(&name) || name.starts_with(b"user.") && !name.starts_with(OVERLAY_PREFIX) && !name.contains(&0)
 }
 
-/// Calls `each` for every record: decimal length of the whole, space, key, `=`, value, newline.
+/// Calls `each` with the key and value of every pax record. A record is its total length in decimal, a space, `key=value` and a
+/// newline.
 fn for_each_record(mut text: &[u8], mut each: impl FnMut(&[u8], &[u8]) -> Result<(), String>) -> Result<(), String> {
     let bad = || "a pax record is malformed".to_owned();
     while !text.is_empty() {
@@ -91,7 +92,7 @@ fn parse_number(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Header and extension as an entry.
+/// Combines a tar header and the extension headers before it into an entry.
 pub fn entry(header: &Header, extension: Extension) -> Result<Entry, String> {
     let to_message = |e: std::io::Error| e.to_string();
     let path = extension.path.unwrap_or_else(|| header.path_bytes().into_owned());
@@ -99,7 +100,7 @@ pub fn entry(header: &Header, extension: Extension) -> Result<Entry, String> {
     let kind = kind(header, &path)?;
     let old = header.as_old();
     let claimed = extension.size.map_or_else(|| numeric_field(&old.size, header.entry_size()), Ok)?;
-    // Only files have data, whatever the field says (as in Go's archive/tar, which most images were written with).
+    // Only regular files have data, whatever the size field contains. This matches Go's archive/tar, which wrote most images.
     let stored = if kind == Kind::File { claimed } else { 0 };
     let device = match kind {
         Kind::Character | Kind::Block => (
@@ -124,19 +125,19 @@ pub fn entry(header: &Header, extension: Extension) -> Result<Entry, String> {
     })
 }
 
-/// Headers know whole seconds only.
+/// Converts a header's timestamp, which has whole seconds only.
 const fn time_from_seconds(seconds: u64) -> Time {
     Time { seconds: seconds.cast_signed(), nanos: 0 }
 }
 
-/// A number of the header; a blank one is zero.
+/// Returns the parsed value of a numeric header field, treating a blank field as zero.
 fn numeric_field<T: Default>(raw: &[u8], read: std::io::Result<T>) -> Result<T, String> {
     if raw.iter().all(|b| matches!(b, 0 | b' ')) { Ok(T::default()) } else { read.map_err(|e| e.to_string()) }
 }
 
 fn kind(header: &Header, path: &[u8]) -> Result<Kind, String> {
     Ok(match header.entry_type() {
-        // Before ustar a directory was a file whose name ends in a slash.
+        // Before ustar, a directory was stored as a regular file whose name ends in a slash.
         EntryType::Regular if path.ends_with(b"/") => Kind::Directory,
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => Kind::File,
         EntryType::Directory => Kind::Directory,
@@ -149,19 +150,19 @@ fn kind(header: &Header, path: &[u8]) -> Result<Kind, String> {
     })
 }
 
-/// Pieces of a sparse file, in order, without overlap.
+/// The data regions (pieces) of a sparse file, in order and without overlap.
 #[derive(Default)]
 pub struct SparseMap {
-    /// Offset and length of each.
+    /// The offset and length of each piece.
     pub pieces: Vec<(u64, u64)>,
-    /// Where the last ends.
+    /// The offset at which the last piece ends.
     pub end: u64,
-    /// Bytes of all.
+    /// The total length of all pieces, in bytes.
     pub stored: u64,
 }
 
 impl SparseMap {
-    /// Takes in pieces.
+    /// Appends the pieces from a GNU sparse header. Fails if they overlap or are out of order.
     pub fn add(&mut self, pieces: &[GnuSparseHeader]) -> Result<(), String> {
         for piece in pieces.iter().filter(|p| !p.is_empty()) {
             let (offset, length) = (piece.offset().map_err(|e| e.to_string())?, piece.length().map_err(|e| e.to_string())?);

@@ -1,7 +1,7 @@
-//! Reads a tar stream entry by entry, in bounded memory: POSIX ustar and pax, GNU long names and GNU sparse files.
+//! Reads a tar stream entry by entry, in bounded memory. Supports POSIX ustar and pax, GNU long names and GNU sparse files.
 //!
-//! Used on both sides of the confinement. Everything an archive can claim is bounded before it is believed: the length of
-//! names and of pax records, the number of sparse pieces. It says where in the archive something is wrong.
+//! The reader runs both inside and outside confined processes, so it treats archives as untrusted: the lengths of names and pax
+//! records, and the number of sparse pieces, are limited. Errors give the byte offset in the archive.
 
 use crate::Time;
 use std::io::{self, Read};
@@ -11,33 +11,33 @@ mod extension;
 
 /// Size of a tar block (POSIX.1-2017, pax, "ustar Interchange Format").
 pub const BLOCK: usize = 512;
-/// Longest name or link target taken; Linux itself takes 4,096 bytes (PATH_MAX).
+/// The maximum length of a name or link target, in bytes. Linux itself allows 4,096 (`PATH_MAX`).
 const MAX_NAME: u64 = 64 << 10;
-/// Longest pax record block taken: room for a name and some attributes.
+/// The maximum size of a pax header, in bytes. This is enough for a name and some extended attributes.
 const MAX_PAX: u64 = 1 << 20;
-/// Most blocks with pieces of one sparse file; each holds 21 pieces.
+/// The maximum number of extension blocks in the map of one sparse file. Each block describes 21 pieces.
 const MAX_SPARSE_BLOCKS: usize = 4096;
 
-/// What is wrong with an archive.
+/// An error from reading a tar archive.
 #[derive(Debug, thiserror::Error)]
 pub enum TarError {
-    /// It ends before it should.
+    /// The archive ends prematurely, at this byte offset.
     #[error("archive is truncated: it ends at byte {0}")]
     Truncated(u64),
-    /// It is not a tar archive, or a damaged one.
+    /// The input is not a tar archive, or is corrupt.
     #[error("archive is damaged at byte {at}: {why}")]
     Damaged {
-        /// Position.
+        /// The byte offset at which the problem was found.
         at: u64,
-        /// Reason.
+        /// A description of the problem.
         why: String,
     },
-    /// It could not be read.
+    /// The underlying reader failed.
     #[error("cannot read the archive: {0}")]
     Read(io::Error),
 }
 
-/// Kind of an entry.
+/// The file type of an archive entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Regular file.
@@ -46,7 +46,7 @@ pub enum Kind {
     Directory,
     /// Symbolic link to [`Entry::link`].
     Symlink,
-    /// Another name of [`Entry::link`], a path in the archive.
+    /// Hard link to [`Entry::link`], which is a path in the archive.
     Hardlink,
     /// Named pipe.
     Fifo,
@@ -56,80 +56,78 @@ pub enum Kind {
     Block,
 }
 
-/// One entry. Its data is read from the [`Walker`].
+/// The metadata of one archive entry. The entry's data is read from the [`Walker`].
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// Path as written in the archive.
     pub path: Vec<u8>,
-    /// Target of a link.
+    /// The target of a symbolic or hard link.
     pub link: Vec<u8>,
-    /// What it is.
     pub kind: Kind,
-    /// Bytes of data in the archive.
+    /// The number of data bytes stored in the archive.
     pub stored: u64,
-    /// Bytes of the file: more than `stored` when sparse.
+    /// The file's size in bytes, which exceeds `stored` for a sparse file.
     pub size: u64,
-    /// Pieces of a sparse file: offset and length. Empty for others.
+    /// The offset and length of each data region of a sparse file. Empty for other entries.
     pub pieces: Vec<(u64, u64)>,
-    /// Permission bits, set-user-id and sticky included.
+    /// The permission bits, including the set-user-ID and sticky bits.
     pub mode: u32,
-    /// Owner.
     pub uid: u64,
-    /// Group.
     pub gid: u64,
     /// Modification time.
     pub mtime: Time,
-    /// Device numbers.
+    /// The major and minor numbers of a device.
     pub device: (u32, u32),
-    /// Extended attributes, those that are taken: file capabilities, access control lists, users' own.
+    /// The supported extended attributes: file capabilities, access control lists and `user.*` attributes.
     pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Walks through an archive.
+/// A streaming reader of tar archives. [`Self::advance`] moves to the next entry, and the `Read` implementation yields that
+/// entry's data.
 pub struct Walker<R> {
     reader: R,
     position: u64,
-    /// Data of the current entry not yet read.
+    /// The number of unread data bytes in the current entry.
     data: u64,
-    /// Padding after it.
+    /// The number of padding bytes after the current entry's data.
     padding: u64,
-    /// Header blocks of the current entry, extensions included, as they came.
+    /// The raw header blocks of the current entry, including extension headers.
     blocks: Vec<u8>,
     marked_end: bool,
 }
 
 impl<R: Read> Walker<R> {
-    /// At the beginning.
+    /// Creates a walker positioned before the first entry.
     pub const fn new(reader: R) -> Self {
         Self { reader, position: 0, data: 0, padding: 0, blocks: Vec::new(), marked_end: false }
     }
 
-    /// Header blocks of the current entry, as they came.
+    /// Returns the raw header blocks of the current entry, including extension headers.
     pub fn blocks(&self) -> &[u8] {
         &self.blocks
     }
 
-    /// Bytes of padding after the current entry's data.
+    /// Returns the number of padding bytes after the current entry's data.
     pub const fn padding(&self) -> u64 {
         self.padding
     }
 
-    /// Whether the archive's end marker (a block of zeros) has been seen. Without one it may have been cut between entries.
+    /// Whether the end-of-archive marker (a block of zeros) has been read. Without it, the archive may have been truncated
+    /// between entries.
     pub const fn has_end_marker(&self) -> bool {
         self.marked_end
     }
 
-    /// What follows the end marker.
+    /// Returns the underlying reader, for reading any bytes after the end marker.
     pub const fn rest(&mut self) -> &mut R {
         &mut self.reader
     }
 
-    /// The reader underneath.
     pub fn into_inner(self) -> R {
         self.reader
     }
 
-    /// The next entry, or nothing at the end. What is left of the current one is skipped.
+    /// Skips the rest of the current entry and returns the next one, or `None` at the end of the archive.
     pub fn advance(&mut self) -> Result<Option<Entry>, TarError> {
         self.skip_rest()?;
         self.blocks.clear();
@@ -152,7 +150,7 @@ impl<R: Read> Walker<R> {
         self.position += skipped;
         let whole = skipped >= self.data;
         (self.data, self.padding) = (0, 0);
-        // Some tools leave out the padding after the last entry (and the end marker); Go's archive/tar takes that too.
+        // Some tools omit the padding after the last entry, and the end marker. Go's archive/tar accepts that too.
         if whole { Ok(()) } else { Err(TarError::Truncated(self.position)) }
     }
 
@@ -174,7 +172,7 @@ impl<R: Read> Walker<R> {
         Ok(Some(header))
     }
 
-    /// Fills one block; false at the very end.
+    /// Reads one whole block. Returns `false` if the input ends before the block's first byte.
     fn read_block(&mut self, block: &mut [u8; BLOCK]) -> Result<bool, TarError> {
         let mut filled = 0;
         while let Some(rest) = block.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -246,7 +244,7 @@ impl<R: Read> Walker<R> {
     }
 }
 
-/// Data of the current entry.
+/// Reads the data of the current entry.
 impl<R: Read> Read for Walker<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let most = usize::try_from(self.data).unwrap_or(usize::MAX).min(into.len());
@@ -267,7 +265,7 @@ fn read_error(at: u64) -> impl Fn(io::Error) -> TarError {
     move |e| if e.kind() == io::ErrorKind::UnexpectedEof { TarError::Truncated(at) } else { TarError::Read(e) }
 }
 
-/// Bytes that fill the last block of so much data.
+/// Returns the number of bytes needed to pad `size` bytes of data to a whole number of blocks.
 pub const fn padding(size: u64) -> u64 {
     size.wrapping_neg() % BLOCK as u64
 }

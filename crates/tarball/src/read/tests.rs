@@ -1,4 +1,4 @@
-//! Archives through one door.
+//! Tests of the tar reader with valid, truncated and malformed archives.
 
 use super::*;
 use tar::Builder;

@@ -18,10 +18,10 @@ use std::{
     path::Path,
 };
 
-/// Bytes that are compared between two signals of progress.
+/// The number of bytes compared between two progress signals.
 const PROGRESS_INTERVAL_BYTES: u64 = 4 << 20;
 
-/// The sending side of a session. After an error the session is over.
+/// The sending side of a sync session. It cannot be used again after an error.
 pub struct Sender {
     trees: Trees,
     known: Entries,
@@ -31,24 +31,25 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Reads the receiver's inventory.
+    /// Starts a session: estimates the size of the trees, and reads the receiver's inventory.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let total = trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, 0).ok()).sum();
         Ok(Self { total, ..Self::without_estimate(trees, from)? })
     }
 
-    /// The same without the walk that only the progress needs.
+    /// Like [`Self::new`], but skips the size estimate, which is needed only to report progress.
     pub(crate) fn without_estimate(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let (known, serial) = inventory::read(from)?;
         Ok(Self { trees, known, serial, total: 0, as_of: None })
     }
 
-    /// The trees are a snapshot from this time, in milliseconds since 1970. Later snapshots may take their place between rounds.
+    /// Declares that the trees are a snapshot taken at this time, in milliseconds since the Unix epoch. A later snapshot may
+    /// replace them between rounds.
     pub const fn set_snapshot_time(&mut self, taken: u64) {
         self.as_of = Some(taken);
     }
 
-    /// Sends one round. `last`: none follows, and the caller has stopped all writers.
+    /// Sends one round of changes. `last` means that no round follows and that the caller has stopped all writers.
     pub fn round(&mut self, mut to: &mut dyn Write, last: bool) -> io::Result<()> {
         self.walk(&mut to, last)
     }
@@ -58,9 +59,9 @@ impl Sender {
         let mut walk =
             Walk { to, last, as_of: self.as_of, path: Vec::new(), entered: 0, links: HashMap::new(), serial, done: 0, total };
         for (label, path) in &self.trees {
-            // The top of a tree is the caller's own path, and may be a link to another disk.
+            // The root of a tree is chosen by the caller, and may be a symbolic link to another disk.
             let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
-            // The receiver may have each tree on another file system.
+            // Do not link across trees, because the receiver may have each tree on a different file system.
             walk.links.clear();
             walk.visit(label.clone().into_bytes(), &path, &mut self.known)
                 .map_err(|error| error_with_path(&walk.path, &error))?;
@@ -71,12 +72,12 @@ impl Sender {
     }
 }
 
-/// Bytes of a file without its holes.
+/// Returns the size of a file in bytes, excluding its holes.
 fn data_size(stat: &Metadata) -> u64 {
     stat.len().min(stat.blocks() * 512)
 }
 
-/// Bytes of a tree, for showing progress.
+/// Estimates the size of a tree in bytes, for reporting progress.
 fn estimate_size(path: &Path, depth: usize) -> io::Result<u64> {
     let stat = fs::symlink_metadata(path)?;
     if !stat.is_dir() {
@@ -86,17 +87,17 @@ fn estimate_size(path: &Path, depth: usize) -> io::Result<u64> {
     Ok(directory.names()?.iter().filter_map(|name| estimate_size(&directory.entry_path(name).ok()?, depth + 1).ok()).sum())
 }
 
-/// One round. Its methods take the receiver's entry out of `old` when they reuse or remove it, and return None for an entry that has
-/// vanished.
+/// The state of one round's walk over the trees. Its methods take the receiver's entry out of `old` when they reuse or remove it,
+/// and return `None` for a source entry that has vanished.
 struct Walk<'a> {
     to: &'a mut dyn Sink,
     last: bool,
     as_of: Option<u64>,
     /// The path of the entry being visited.
     path: Vec<FileName>,
-    /// How many directories of that path the receiver has entered. It enters only those in which something changed.
+    /// How many directories of `path` the receiver has entered. The receiver enters only those in which something changed.
     entered: usize,
-    /// The first path and the serial number of each inode that has several names.
+    /// The first path and the serial number of each inode that has several hard links.
     links: HashMap<(u64, u64), (Vec<FileName>, u64)>,
     serial: &'a mut u64,
     done: u64,
@@ -126,7 +127,7 @@ impl Walk<'_> {
             Some(Node { stamp, content: Content::Directory(entries), .. }) => (stamp, entries),
             mut other => self.remove(&mut other).map(|()| (None, Entries::new()))?,
         };
-        // Removals come first, to make room.
+        // Removals come first, to free disk space.
         let gone: Vec<FileName> = entries.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone.into_iter().chain(names) {
             let path = directory.entry_path(&name)?;
@@ -175,7 +176,7 @@ impl Walk<'_> {
             mut other => self.remove(&mut other).map(|()| (self.next_serial(), Hashes::new()))?,
         };
         self.send_change(|name| Change::Open { name, size: stat.len() })?;
-        // A reflink has no hashes, and is replaced when it changes.
+        // A reflinked file has no block hashes, so it is replaced in full when it changes.
         let content =
             if self.to.reflink(&file)? { Content::Other } else { Content::File(self.send_blocks(&file, &stat, &known)?) };
         self.to.change(Change::Close(meta))?;
@@ -197,7 +198,7 @@ impl Walk<'_> {
     fn send_special(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let stamp = stamps::reliable_stamp(stat, self.as_of);
         let read = match stat.is_symlink().then(|| fs::read_link(path)).transpose() {
-            // It is no link any more.
+            // The entry is no longer a symbolic link.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => None,
             target => unless_gone(target.and_then(|target| Ok((target, Meta::read(path, stat)?))))?,
         };
@@ -223,7 +224,7 @@ impl Walk<'_> {
         old.take().map_or(Ok(()), |_| self.send_change(Change::Remove))
     }
 
-    /// Sends a change of the entry being visited.
+    /// Sends a change to the entry being visited, after making the receiver enter the entry's parent directories.
     fn send_change(&mut self, build: impl FnOnce(FileName) -> Change) -> io::Result<()> {
         let depth = self.path.len() - 1;
         self.enter(depth)?;

@@ -7,7 +7,7 @@ use api::{Error, Result};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use std::time::Duration;
 
-/// Clients keep a copy of the authority's certificate, so it outlives the instance.
+/// The validity of the CA's certificate. It outlasts the database instance, because clients keep a copy of it.
 const AUTHORITY_VALIDITY: Duration = Duration::from_secs(50 * 365 * 86_400);
 /// How long an issued certificate is valid.
 const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
@@ -16,9 +16,7 @@ const COMMON_NAME_MAX: usize = 64;
 
 /// A certificate and its key, both in PEM form.
 pub struct CertifiedKey {
-    /// The certificate.
     pub certificate: String,
-    /// The private key.
     pub key: String,
 }
 

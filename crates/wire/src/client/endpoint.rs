@@ -1,4 +1,4 @@
-//! A request to a server, and where that server is.
+//! The endpoint that a client connects to, and the method and path of a request.
 
 use super::link::LinkConnector;
 use crate::connection::{io::Upgraded, tls::Remote};
@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Uri, header};
 use std::{fmt, path::PathBuf};
 
-/// A request, as errors name it.
+/// A request's method and path, as shown in error messages.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub method: Method,
@@ -32,7 +32,7 @@ impl fmt::Display for Call {
     }
 }
 
-/// Where the server is.
+/// The way to connect to a server.
 pub(crate) enum Endpoint {
     Unix(PathBuf),
     Tls(Remote),
@@ -42,7 +42,7 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    /// The server in an error's sentence.
+    /// Returns a description of the server for error messages.
     pub fn name(&self) -> String {
         match self {
             Self::Unix(path) => format!("roost at {}", path.display()),

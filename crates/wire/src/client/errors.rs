@@ -1,4 +1,4 @@
-//! What went wrong with a request, in words.
+//! Converts broken connections and HTTP error responses into user-facing errors.
 
 use super::endpoint::{Call, Endpoint};
 use crate::connection::tls::explain_io;
@@ -6,11 +6,11 @@ use api::{Error, Kind};
 use http::StatusCode;
 use std::error::Error as StdError;
 
-/// Characters of a foreign answer that are shown.
+/// The maximum number of characters to show from a response body that is not a Roost error.
 const MAX_SHOWN_CHARS: usize = 200;
 
 impl Endpoint {
-    /// The connection broke off before the request was answered.
+    /// Returns the error for a connection that broke before the response arrived.
     pub(crate) fn connection_error(&self, call: &Call, error: &hyper::Error) -> Error {
         if let Endpoint::Tls(remote) | Endpoint::Dialled(remote, _) = self
             && let Some(error) = explain_io(error, remote)
@@ -34,7 +34,7 @@ fn root_cause(error: &(dyn StdError + 'static)) -> String {
     last.to_string()
 }
 
-/// The server's "no": its own words if it is a server of ours.
+/// Converts an error response into an [`Error`]. A body that is a Roost error is returned unchanged.
 pub(crate) fn response_error(call: &Call, status: StatusCode, body: &[u8]) -> Error {
     if let Ok(error) = serde_json::from_slice::<Error>(body) {
         return error;

@@ -1,4 +1,4 @@
-//! A manager as a context knows it: several addresses, a pinned authority, and a bearer token.
+//! Connects to a manager with a context's link, which has several addresses, a pinned CA and a bearer token.
 
 use crate::connection::{
     io::{CONNECT_TIMEOUT, Connection, connect_tls},
@@ -16,7 +16,7 @@ use std::{
 };
 use tokio::{net::lookup_host, time::timeout};
 
-/// Head start of one address over the next (RFC 8305, section 5).
+/// The delay before the next address is tried in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 pub(crate) struct LinkConnector {
@@ -39,7 +39,8 @@ impl LinkConnector {
         self.link.addresses.get(self.preferred.load(Ordering::Relaxed)).map(ToString::to_string).unwrap_or_default()
     }
 
-    /// An address wins when its handshake is verified, so a stranger at one address neither blocks the others nor sees the token.
+    /// Connects to the first address whose TLS handshake is verified. An impostor at one address therefore neither blocks the
+    /// others nor sees the token.
     pub async fn connect(&self) -> Result<Connection> {
         let mut attempts = Vec::new();
         for (index, address) in self.link.addresses.iter().enumerate() {
@@ -60,7 +61,7 @@ impl LinkConnector {
     }
 }
 
-/// The first success. Each attempt begins when an earlier one has failed or has had its head start.
+/// Returns the first successful attempt. Each attempt starts when an earlier one fails, or after [`ATTEMPT_DELAY`].
 async fn race<T>(attempts: Vec<impl Future<Output = Result<T>>>) -> Result<T> {
     let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), Vec::new());
     loop {

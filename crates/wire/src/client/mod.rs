@@ -1,4 +1,4 @@
-//! The client: one request at a time over kept connections, and a connection of its own for everything that flows.
+//! The HTTP client. Small requests reuse pooled connections, and each stream gets its own connection.
 
 mod endpoint;
 mod errors;
@@ -28,17 +28,17 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::io::AsyncRead;
 use tokio_util::io::ReaderStream;
 
-/// How long a small request may take until it is answered in full, unless [`Client::within`] says otherwise: longer than
-/// anything that is done while a request waits, so that only a peer that hangs runs into it.
+/// The default timeout for a non-streaming request, including its whole response. It is longer than any operation that a request
+/// waits for, so only a hung peer reaches it. [`Client::with_timeout`] overrides it.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-/// Bytes of a body sent at a time.
+/// The size of each chunk of a streamed request body, in bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Longest time in which an agent that is started again listens again; half a second is usual.
+/// The longest time that a restarting agent needs to listen again. Half a second is typical.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Speaks with one server. Cheap to clone; clones share their kept connections. Every error is one for a person:
-/// [`api::Kind::Unreachable`] if nobody answers, else what the server said.
+/// An HTTP client for one server. Clones are cheap and share the connection pool. Every error is fit to show to the user: it is
+/// [`api::Kind::Unreachable`] if the server does not respond, and otherwise the server's own error.
 #[derive(Clone)]
 pub struct Client {
     pool: Arc<Pool>,
@@ -46,40 +46,40 @@ pub struct Client {
 }
 
 impl Client {
-    /// Through a socket of this machine, as root.
+    /// Creates a client for a local Unix socket, which only root may use.
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         Self::new(Endpoint::Unix(path.into()))
     }
 
-    /// Its Unix socket, if it speaks over one.
+    /// Returns the path of the Unix socket, if the client uses one.
     pub fn socket(&self) -> Option<&std::path::Path> {
         if let Endpoint::Unix(path) = &self.pool.endpoint { Some(path) } else { None }
     }
 
-    /// With a server of the cluster that this identity belongs to, whichever it is.
+    /// Creates an mTLS client that accepts any server of the identity's cluster.
     pub fn tls(address: SocketAddr, identity: &Identity) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, None)?)))
     }
 
-    /// With this server of the cluster and no other.
+    /// Creates an mTLS client that accepts only the server named `expect`.
     pub fn tls_to(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, Some(expect.clone()))?)))
     }
 
-    /// With this server, which was there a moment ago: if it refuses connections, it may be starting again, and is given the time
-    /// to do so.
+    /// Like [`Client::tls_to`], for a server that was reachable a moment ago. Refused connections are retried briefly, because
+    /// the server may be restarting.
     pub fn tls_to_known(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         let mut remote = Remote::new(address, identity, Some(expect.clone()))?;
         remote.retry_for = RESTART_TIMEOUT;
         Ok(Self::new(Endpoint::Tls(remote)))
     }
 
-    /// With the manager that a token names, before there is a certificate of our own. Trusts only the token's authority.
+    /// Creates a client for the manager in a join token, before this server has a certificate. It trusts only the token's CA.
     pub fn join(token: &JoinToken) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::pinned(token.address, &token.authority)?)))
     }
 
-    /// With the manager that a link names, as the holder of its token.
+    /// Creates a client for the manager in a connection link, which authenticates with the link's API token.
     pub fn from_link(link: Link) -> Result<Self> {
         Ok(Self::new(Endpoint::Linked(link::LinkConnector::new(link)?)))
     }
@@ -98,7 +98,8 @@ impl Client {
         Ok(Self::new(Endpoint::Dialled(remote, Box::new(move || Box::pin(dial())))))
     }
 
-    /// Like [`Client::tls_to`], for a server that accepts no inbound connection: this client's manager passes the encrypted bytes on.
+    /// Like [`Client::tls_to`], for a server that accepts no inbound connections. This client's manager relays the encrypted
+    /// bytes.
     pub fn relayed_to(&self, address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         let (manager, path) = (self.clone(), format!("{AGENT_RELAY}/{expect}"));
         Self::with_dialer(address, identity, expect, move || {
@@ -111,7 +112,7 @@ impl Client {
         Self { pool: Arc::new(Pool::new(endpoint)), timeout: RESPONSE_TIMEOUT }
     }
 
-    /// The same, with another bound on how long a small request may take.
+    /// Sets the timeout for non-streaming requests.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -126,18 +127,18 @@ impl Client {
         Ok(())
     }
 
-    /// `GET`s a value.
+    /// Sends a `GET` request and decodes the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         self.request_json(&Call::new(Method::GET, path), Bytes::new()).await
     }
 
-    /// Sends a value, gets a value. `()` stands for an empty answer, and for an empty body.
+    /// Sends a JSON body and decodes the JSON response. `()` stands for an empty body in either direction.
     pub async fn send<B: Serialize + Sync, T: DeserializeOwned>(&self, method: Method, path: &str, body: &B) -> Result<T> {
         self.request_json(&Call::new(method, path), encode(body)?).await
     }
 
-    /// Passes a small request on over a kept connection. An answer that is an error is passed back as an answer; `Err` means that there
-    /// was none.
+    /// Relays a small request over a pooled connection. An error response is returned as `Ok`, and `Err` means that there was no
+    /// response.
     pub async fn relay(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
         self.exchange(&Call::new(method, path), body).await
     }
@@ -159,7 +160,7 @@ impl Client {
         serde_json::from_slice(answer).map_err(|e| Error::failed(format!("the answer to {call} is not understood: {e}")))
     }
 
-    /// Asks for a stream of values, a line of JSON each (NDJSON). A body, if any, is JSON too.
+    /// Requests a stream of JSON values, one per line (NDJSON). The request body, if any, is JSON.
     pub async fn lines<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -177,7 +178,7 @@ impl Client {
         Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
     }
 
-    /// Sends a stream of bytes, gets a stream of values.
+    /// Uploads a stream of bytes, and returns the NDJSON response.
     pub async fn upload<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -189,7 +190,7 @@ impl Client {
         Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
     }
 
-    /// Gets a stream of bytes.
+    /// Downloads a stream of bytes with `GET`.
     pub async fn download(&self, path: &str) -> Result<Download> {
         let call = Call::new(Method::GET, path);
         let request = self.request(&call, Body::empty())?;
@@ -204,7 +205,7 @@ impl Client {
         pool::collect(&call, &self.pool.endpoint, answer).await.map(|_| ())
     }
 
-    /// `POST`s a value and goes on with a stream both ways ([`api::stream`]).
+    /// Sends a JSON body with `POST`, and upgrades the connection to a bidirectional stream ([`api::stream`]).
     pub async fn upgrade<B: Serialize + Sync>(&self, path: &str, body: &B) -> Result<Upgraded> {
         let call = Call::new(Method::POST, path);
         let mut request = self.request(&call, Body::from(encode(body)?))?;
@@ -218,8 +219,8 @@ impl Client {
         Ok(Upgraded::new(io, None))
     }
 
-    /// Passes a request on as it is, body and answer streamed, an upgrade included. The path is the request's own. An answer of
-    /// the other server that is an error is passed back as an answer; `Err` means that there was none.
+    /// Proxies a request unchanged to the same path. Both bodies are streamed, and upgrades are supported. An error response is
+    /// returned as `Ok`, and `Err` means that there was no response.
     pub async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>> {
         let upgrade =
             request.headers().contains_key(header::UPGRADE).then(|| request.extensions_mut().remove::<OnUpgrade>()).flatten();
@@ -241,7 +242,7 @@ impl Client {
         Ok(Response::from_parts(parts, Body::new(body)))
     }
 
-    /// Sends a request on a connection of its own; an answer that is an error becomes one.
+    /// Sends a request on a dedicated connection, and turns an error response into `Err`.
     async fn stream(&self, call: &Call, request: Request<Body>) -> Result<Response<Incoming>> {
         let mut sender = self.pool.connect_for_stream().await?;
         let answer = sender.send_request(request).await.map_err(|e| self.pool.endpoint.connection_error(call, &e))?;
@@ -263,7 +264,7 @@ impl Client {
     }
 }
 
-/// Without the headers that concern one connection only (RFC 9110, section 7.6.1), save those of an upgrade.
+/// Removes the hop-by-hop headers (RFC 9110, section 7.6.1), except those that an upgrade needs.
 fn end_to_end_headers(mut headers: HeaderMap, upgrade: bool) -> HeaderMap {
     let protocol = headers.remove(header::UPGRADE).filter(|_| upgrade);
     let listed =
@@ -279,7 +280,7 @@ fn end_to_end_headers(mut headers: HeaderMap, upgrade: bool) -> HeaderMap {
     headers
 }
 
-/// Carries bytes between two upgraded connections, once both are.
+/// Waits for both connections to be upgraded, then copies bytes between them.
 async fn splice(theirs: OnUpgrade, ours: OnUpgrade) {
     match tokio::try_join!(theirs, ours) {
         Ok((theirs, ours)) => copy_duplex(Upgraded::new(theirs, None), Upgraded::new(ours, None)).await,

@@ -1,11 +1,11 @@
-//! What clients learn when the manager is unreachable, and where a server's agent answers in its place.
+//! The errors that clients show when the manager is unreachable, and the local agent socket that they fall back to.
 
 use api::{Error, Kind, Name};
 use serde::{Deserialize, Serialize};
 
 /// File name of the agent's socket for root, beside the manager's. It serves lists, logs and `exec` for the server's own containers.
 pub const SOCKET: &str = "local.sock";
-/// `GET` on that socket answers with an [`Outage`], or with `null` while the agent hears the manager.
+/// The path on that socket that returns an [`Outage`], or `null` while the agent is connected to the manager.
 pub const PATH: &str = "/v1/outage";
 
 /// An agent's statement that it has lost the manager.

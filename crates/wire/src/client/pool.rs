@@ -1,4 +1,4 @@
-//! Connections to one server: a few are kept for small requests.
+//! The connection pool for one server. A few idle connections are kept for small requests.
 
 use super::{
     endpoint::{Call, Endpoint},
@@ -23,25 +23,26 @@ use std::{
 
 /// Idle connections kept for one server.
 const IDLE_MAX: usize = 4;
-/// How long one is kept: less than [`crate::server::HEADER_TIMEOUT`], after which the server closes it.
+/// How long an idle connection is kept. It is less than [`crate::server::HEADER_TIMEOUT`], after which the server closes it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long a connection that has just worked may be given to a stream, which cannot be sent again if the connection is stale.
+/// How long after a successful request its connection may be reused for a stream. It is short because a stream cannot be retried
+/// if the connection is stale.
 const STREAM_REUSE_WINDOW: Duration = Duration::from_millis(100);
-/// Longest answer that is taken whole.
+/// The maximum size of a response that is read into memory, in bytes.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) type Sender = SendRequest<Body>;
 
 pub(crate) struct Pool {
     pub endpoint: Endpoint,
-    /// Drives the connections; each ends when nobody uses it any more.
+    /// The tasks that drive the connections. Each ends when its connection is no longer used.
     pub tasks: Scope,
     idle: Mutex<Vec<(Sender, Instant)>>,
     /// When an idle connection was offered to the next stream.
     offered: Mutex<Option<Instant>>,
 }
 
-/// A request that failed: whether it may be sent again, and why it failed.
+/// A failed request, with whether it is safe to retry.
 struct RequestFailure {
     can_retry: bool,
     error: Error,
@@ -52,12 +53,12 @@ impl Pool {
         Self { endpoint, tasks: Scope::new(), idle: Mutex::default(), offered: Mutex::default() }
     }
 
-    /// Lets a stream that begins at once take over an idle connection.
+    /// Lets a stream that starts immediately afterwards reuse an idle connection.
     pub fn offer_to_stream(&self) {
         *self.offered.lock().ignore_poison() = Some(env::instant());
     }
 
-    /// The connection that was offered a moment ago, or a new one.
+    /// Returns the idle connection that was just offered, or else a new connection.
     pub async fn connect_for_stream(&self) -> Result<Sender> {
         let offered = self.offered.lock().ignore_poison().take();
         match offered.filter(|at| at.elapsed() < STREAM_REUSE_WINDOW).and_then(|_| self.take_idle()) {
@@ -66,7 +67,7 @@ impl Pool {
         }
     }
 
-    /// A new connection.
+    /// Opens a new connection.
     pub async fn connect(&self) -> Result<Sender> {
         let io: Connection = match &self.endpoint {
             Endpoint::Unix(path) => Box::new(connect_unix(path).await?),
@@ -85,8 +86,8 @@ impl Pool {
         Ok(sender)
     }
 
-    /// Sends a small request over a kept connection, or a new one. Tried once more, on a new one, if the kept connection turns
-    /// out to be stale and nothing has been done yet: nothing of the request was sent, or it is a `GET`.
+    /// Sends a small request over an idle connection, or a new one. If the idle connection is stale, the request is retried once
+    /// on a new one, provided that it was not sent or is a `GET`.
     pub async fn exchange(&self, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes)> {
         if let Some(kept) = self.take_idle() {
             match self.try_exchange(kept, call, body.clone()).await {
@@ -132,7 +133,7 @@ impl Pool {
     }
 }
 
-/// The whole answer, at most [`ANSWER_MAX`] bytes.
+/// Reads a whole response of at most [`MAX_RESPONSE_BYTES`].
 pub(crate) async fn collect(call: &Call, endpoint: &Endpoint, answer: Response<Incoming>) -> Result<(StatusCode, Bytes)> {
     let status = answer.status();
     match Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await {

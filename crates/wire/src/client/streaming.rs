@@ -1,4 +1,4 @@
-//! Answers that flow: lines of JSON, and plain bytes.
+//! Streaming responses: NDJSON lines and raw bytes.
 
 use super::endpoint::Call;
 use api::{Error, Result};
@@ -19,7 +19,8 @@ use tokio_util::io::StreamReader;
 /// Longest line of an NDJSON stream.
 pub const LINE_MAX: usize = 64 * 1024 * 1024;
 
-/// Values of type `T`, one for each line of an answer. Ends after the first error. Dropping it closes the connection.
+/// A stream of values of type `T`, one for each line of a response. It ends after the first error. Dropping it closes the
+/// connection.
 pub struct Lines<T> {
     body: BodyDataStream<Incoming>,
     buffer: LineBuffer,
@@ -67,7 +68,7 @@ impl<T: DeserializeOwned> Lines<T> {
 
     fn decode(&self, line: &[u8]) -> Result<T> {
         serde_json::from_slice(line).map_err(|e| {
-            // Values may come between error lines: an error ends the stream in its own words.
+            // A line that is not a `T` may be an error from the server, which then ends the stream.
             serde_json::from_slice::<Error>(line)
                 .unwrap_or_else(|_| Error::failed(format!("a line of the answer to {} is not understood: {e}", self.call)))
         })
@@ -81,15 +82,15 @@ impl<T: DeserializeOwned> Stream for Lines<T> {
     }
 }
 
-/// Cuts chunks into lines. Empty ones are left out: they only show that the stream lives.
+/// Splits chunks into lines. Empty lines are keep-alives, and are skipped.
 struct LineBuffer {
     bytes: BytesMut,
-    /// How far it is known that there is no line feed, so that a long line is looked through once.
+    /// The number of bytes already searched for a line feed, so that a long line is scanned only once.
     scanned: usize,
     max: usize,
 }
 
-/// No line feed within so many bytes.
+/// A line exceeded this many bytes.
 #[derive(Debug, PartialEq, Eq)]
 struct LineTooLong(usize);
 
@@ -119,14 +120,14 @@ impl LineBuffer {
         }
     }
 
-    /// What stands behind the last line feed.
+    /// Takes the remaining bytes after the last line feed.
     fn rest(&mut self) -> Option<Bytes> {
         self.scanned = 0;
         Some(self.bytes.split().freeze()).filter(|rest| !rest.trim_ascii().is_empty())
     }
 }
 
-/// Bytes of an answer. A connection that breaks off is an error, not an end.
+/// The body of a response as a byte stream. A broken connection is reported as an error instead of as the end.
 pub struct Download(Pin<Box<dyn AsyncRead + Send>>);
 
 impl Download {

@@ -1,4 +1,4 @@
-//! Byte streams: sockets set up alike everywhere, connections opened within a bound, and the stream after an HTTP upgrade.
+//! Byte streams: connecting with timeouts, closing without a reset, and the stream that follows an HTTP upgrade.
 
 use crate::connection::{
     tcp::Tcp,
@@ -24,29 +24,29 @@ use tokio::{
 
 /// Longest wait for a connection to be accepted.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time between two tries to connect to a socket that is there and that nobody listens on: a manager that is started again is back in
-/// less than a second.
+/// The delay between attempts to connect to a socket that refuses connections. A restarting manager is back in less than a
+/// second.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Longest TLS handshake, on both sides.
+/// The timeout for a TLS handshake, on both the client and the server.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// After the last word, what the peer still sends is read and thrown away for this long, and no more than so many bytes:
-/// closing a socket with unread bytes resets it, and the peer might lose the very answer that says what was wrong.
+/// How long the peer's remaining data is read and discarded after the last write, up to [`LINGER_BYTES`]. Closing a socket with
+/// unread bytes resets it, and the peer could then lose the response that explains the error.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 const LINGER_BYTES: usize = 512 * 1024 * 1024;
-/// Buffer of one direction of a carried stream.
+/// The buffer size for each direction when copying between two streams.
 pub(crate) const COPY_BUFFER: usize = 64 * 1024;
 
-/// Anything bytes flow through, both ways.
+/// Any bidirectional byte stream.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A connection of whichever kind.
+/// A connection over any transport.
 pub(crate) type Connection = Box<dyn Stream>;
 
 /// The stream after an HTTP upgrade, on either side. Ends when the peer shuts its half down.
 pub struct Upgraded {
     io: TokioIo<hyper::upgrade::Upgraded>,
-    /// Whatever has to live as long as the stream: on the server, its place among the connections allowed.
+    /// A guard that must live as long as the stream. On the server, it is the connection's permit.
     _guard: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -55,7 +55,7 @@ impl Upgraded {
         Self { io: TokioIo::new(io), _guard: guard }
     }
 
-    /// Carries bytes between this stream and another until both have ended.
+    /// Copies bytes in both directions between this stream and another, until both have ended.
     pub async fn splice(self, other: impl AsyncRead + AsyncWrite + Send + Unpin) {
         copy_duplex(self, other).await;
     }
@@ -79,14 +79,14 @@ impl AsyncWrite for Upgraded {
     }
 }
 
-/// Carries bytes both ways until both sides have ended; the end of one side is passed on as the end of that direction only.
+/// Copies bytes in both directions until both streams have ended. The end of one stream closes only that direction.
 pub(crate) async fn copy_duplex(mut a: impl Stream, mut b: impl Stream) {
     if let Err(error) = tokio::io::copy_bidirectional_with_sizes(&mut a, &mut b, COPY_BUFFER, COPY_BUFFER).await {
         tracing::debug!(%error, "carried stream broke off");
     }
 }
 
-/// Connects to a socket of this machine.
+/// Connects to a local Unix socket, within [`CONNECT_TIMEOUT`].
 pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
     let shown = path.display();
     match timeout(CONNECT_TIMEOUT, connect_unix_with_retries(path)).await {
@@ -102,14 +102,14 @@ pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
     }
 }
 
-/// Connects, and is patient with a socket that somebody listened on not long ago.
+/// Connects to a Unix socket, and retries while it refuses connections, because its process may be restarting.
 async fn connect_unix_with_retries(path: &Path) -> io::Result<UnixStream> {
     let began = base::env::timer();
     let mut was_there = false;
     loop {
         match UnixStream::connect(path).await {
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => was_there = true,
-            // It is removed and made anew.
+            // A restarting process removes the socket and creates it again.
             Err(e) if was_there && e.kind() == io::ErrorKind::NotFound => {}
             other => return other,
         }
@@ -120,7 +120,7 @@ async fn connect_unix_with_retries(path: &Path) -> io::Result<UnixStream> {
     }
 }
 
-/// Connects; a refusal is final after `patience` only.
+/// Opens a TCP connection, and retries refused connections for `retry_for`.
 async fn dial(address: SocketAddr, retry_for: Duration) -> io::Result<TcpStream> {
     let began = base::env::timer();
     loop {
@@ -151,13 +151,13 @@ async fn connect_tcp(address: SocketAddr, retry_for: Duration) -> Result<Tcp> {
     Tcp::new(stream).map_err(|e| Error::failed(format!("cannot set up the connection to {address}: {e}")))
 }
 
-/// Connects to a server of the cluster and knows, on return, that it is one.
+/// Opens a TLS connection, and verifies that the peer is a server of the cluster.
 pub(crate) async fn connect_tls(remote: &Remote) -> Result<tokio_rustls::client::TlsStream<Tcp>> {
     remote.check_not_expired()?;
     handshake(remote, connect_tcp(remote.address, remote.retry_for).await?).await
 }
 
-/// The client's TLS handshake on a stream that leads to the server.
+/// Performs the client's TLS handshake on a stream that is connected to the server.
 pub(crate) async fn handshake<S: Stream>(remote: &Remote, stream: S) -> Result<tokio_rustls::client::TlsStream<S>> {
     let address = remote.address;
     let name = rustls_pki_types::ServerName::from(address.ip());
@@ -173,7 +173,7 @@ pub(crate) async fn handshake<S: Stream>(remote: &Remote, stream: S) -> Result<t
     }
 }
 
-/// Ends our half, then waits for the peer to end its own, within [`LINGER_TIME`].
+/// Shuts down the write half, then discards input until the peer closes its own, for at most [`LINGER_TIME`].
 pub(crate) async fn linger(mut stream: impl Stream) {
     let drain = async {
         stream.shutdown().await?;

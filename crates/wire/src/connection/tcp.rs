@@ -1,7 +1,8 @@
-//! TCP connections that notice dead peers, and are patient with those that live and do not read.
+//! TCP connections that detect dead peers, but tolerate live peers that stop reading.
 //!
-//! The kernel has one limit for both (`TCP_USER_TIMEOUT`, RFC 5482): it gives up whoever takes nothing for so long, though their machine
-//! acknowledges every question, and a page of `roost logs c1 | less` would be the last one. So we ask it who has fallen silent.
+//! The kernel has one timeout for both cases (`TCP_USER_TIMEOUT`, RFC 5482). It drops a peer that reads nothing for that long
+//! even if its machine acknowledges every probe, which would break `roost logs c1 | less`. This module therefore polls `TCP_INFO`
+//! for unanswered probes instead.
 
 use nix::sys::socket::{setsockopt, sockopt};
 use std::{
@@ -19,9 +20,10 @@ use tokio::{
 
 /// A peer that acknowledges nothing for this long is dead.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two looks at a connection on which nothing moves.
+/// The time between liveness checks of a connection that is waiting for I/O.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A silent connection is probed after so many seconds, then every [`KEEPALIVE_INTERVAL`], [`KEEPALIVE_PROBES`] times.
+/// The idle seconds before the first keepalive probe. Probes then follow every [`KEEPALIVE_INTERVAL`] seconds, up to
+/// [`KEEPALIVE_PROBES`] times.
 const KEEPALIVE_IDLE: u32 = 4;
 const KEEPALIVE_INTERVAL: u32 = 2;
 const KEEPALIVE_PROBES: u32 = 3;
@@ -33,7 +35,7 @@ pub struct Tcp {
 }
 
 impl Tcp {
-    /// Small messages go at once, and silence is noticed within about [`PEER_TIMEOUT`].
+    /// Disables Nagle's algorithm and enables keepalive, so that a dead peer is detected within about [`PEER_TIMEOUT`].
     pub fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         setsockopt(&stream, sockopt::KeepAlive, &true)?;
@@ -41,12 +43,12 @@ impl Tcp {
         setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
         setsockopt(&stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
         let mut liveness_timer = interval_at(base::env::next_tick(LIVENESS_CHECK_INTERVAL), LIVENESS_CHECK_INTERVAL);
-        // They stay where those of other connections are.
+        // Skipping missed ticks keeps this timer aligned with those of other connections.
         liveness_timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Ok(Self { stream, liveness_timer })
     }
 
-    /// What is done while nothing moves: looks whether anything still can.
+    /// Checks the peer on each timer tick while I/O is pending, and fails if the peer is dead.
     fn poll_liveness<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         while self.liveness_timer.poll_tick(cx).is_ready() {
             if is_dead(&self.stream)? {
@@ -57,8 +59,8 @@ impl Tcp {
     }
 }
 
-/// Has the peer's machine left several tries unanswered for too long? Keepalive asks it every few seconds, so a living one has always
-/// answered lately, whether its program reads or not.
+/// Whether the peer's machine has left retransmissions or probes unacknowledged for [`PEER_TIMEOUT`]. Keepalive probes it every
+/// few seconds, so a live machine has always responded recently, even if its program is not reading.
 fn is_dead(stream: &TcpStream) -> io::Result<bool> {
     // SAFETY: all-zero is a valid tcp_info, and the kernel writes no more than its length.
     let info = unsafe {

@@ -1,4 +1,4 @@
-//! The keys that one process holds, and the file that keeps them: one key a line, oldest first.
+//! The set of keys that one process holds, and its file, which has one key per line, oldest first.
 
 use super::{NONCE_LEN, SealKey, damaged};
 use api::{Error, Result};
@@ -17,9 +17,9 @@ pub struct Keys(Arc<Mutex<KeysState>>);
 
 struct KeysState {
     keys: Vec<SealKey>,
-    /// None: they are in memory only.
+    /// The key file. `None` if the keys are only in memory.
     file: Option<PathBuf>,
-    /// The last write of the file failed.
+    /// Whether the last write of the file failed.
     unsaved: bool,
 }
 
@@ -30,12 +30,12 @@ impl From<SealKey> for Keys {
 }
 
 impl Keys {
-    /// No keys yet. The first change replaces the file.
+    /// Creates an empty set. The first change replaces the file.
     pub fn empty(file: &Path) -> Self {
         Self(Arc::new(Mutex::new(KeysState { keys: Vec::new(), file: Some(file.to_owned()), unsaved: false })))
     }
 
-    /// The keys in a file; none when there is no such file.
+    /// Loads the keys from a file. A missing file gives an empty set.
     pub fn load(file: &Path) -> Result<Self> {
         let text = match fs::read_to_string(file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -50,12 +50,12 @@ impl Keys {
         self.0.lock().ignore_poison()
     }
 
-    /// Their ids, oldest first.
+    /// Returns the ids of the keys, oldest first.
     pub fn ids(&self) -> Vec<String> {
         self.lock().keys.iter().map(SealKey::id).collect()
     }
 
-    /// Whether all of these keys are here.
+    /// Whether the set contains all of these keys.
     pub fn has(&self, ids: &[String]) -> bool {
         let own = self.ids();
         ids.iter().all(|id| own.contains(id))
@@ -66,12 +66,12 @@ impl Keys {
         self.has(ids) && self.ids().len() == ids.len() && !self.lock().unsaved
     }
 
-    /// Those of these keys that are here, in the form of the file.
+    /// Returns the keys with these ids, in the format of the key file. Unknown ids are skipped.
     pub fn export(&self, ids: &[String]) -> String {
         format_keys(self.lock().keys.iter().filter(|key| ids.contains(&key.id())))
     }
 
-    /// Adds keys in the form of the file, and flushes the file. They are usable even when that fails. Blocks.
+    /// Adds keys in the format of the key file, and syncs the file. The keys are usable even if the write fails. Blocks.
     pub fn add(&self, exported: &str) -> Result<()> {
         let mut held = self.lock();
         for key in parse(exported)? {
@@ -99,9 +99,10 @@ impl Keys {
         keys.iter().rev().find_map(|key| key.open(sealed).ok()).ok_or_else(damaged)
     }
 
-    /// The same value under the key `id`. None: it is under that key already.
+    /// Re-encrypts a value with the key `id`. Returns `None` if it already uses that key.
     ///
-    /// The nonce stays, and so identifies the value across rotations. That is safe: no key sees one nonce with two values.
+    /// The nonce is kept, so it identifies the value across rotations. This is safe, because no key is used with one nonce for
+    /// two different values.
     pub fn reseal(&self, sealed: &str, id: &str) -> Result<Option<String>> {
         let key = self.lock().keys.iter().find(|key| key.id() == id).cloned().ok_or_else(damaged)?;
         if key.open(sealed).is_ok() {
@@ -130,7 +131,8 @@ fn format_keys<'a>(keys: impl Iterator<Item = &'a SealKey>) -> String {
     keys.map(|key| key.to_hex() + "\n").collect()
 }
 
-/// The directory is flushed too: a power cut must not take back a key that values were encrypted with.
+/// Replaces the file atomically. The directory is synced too, so that a power cut cannot lose a key that values were already
+/// encrypted with.
 fn replace(file: &Path, text: &str) -> io::Result<()> {
     let new = file.with_extension("new");
     let mut to = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;

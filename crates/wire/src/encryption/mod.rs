@@ -1,4 +1,5 @@
-//! Values that are kept encrypted: with ChaCha20-Poly1305 (RFC 8439), under the keys of the cluster, in a file that only root reads.
+//! Encryption of secrets at rest with ChaCha20-Poly1305 (RFC 8439). The cluster's keys are stored in a file that only root can
+//! read.
 
 mod keys;
 pub mod recovery;
@@ -11,10 +12,10 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use sha2::{Digest as _, Sha256};
 use std::{fmt, sync::Arc};
 
-/// Bytes of a key.
+/// The length of a key in bytes.
 const KEY_LEN: usize = 32;
 
-/// The key. Cheap to clone.
+/// A key that encrypts secrets. Cheap to clone.
 #[derive(Clone)]
 pub struct SealKey {
     bytes: [u8; KEY_LEN],
@@ -28,7 +29,6 @@ impl fmt::Debug for SealKey {
 }
 
 impl SealKey {
-    /// A new one.
     pub fn random() -> Self {
         Self::from_bytes(env::random_bytes())
     }
@@ -40,25 +40,25 @@ impl SealKey {
         Self { bytes, cipher: Arc::new(LessSafeKey::new(key)) }
     }
 
-    /// A name that tells keys apart and reveals nothing of them.
+    /// Returns an id that identifies the key without revealing it.
     pub fn id(&self) -> String {
         hex::encode(&Sha256::new_with_prefix("roost-key-id").chain_update(self.bytes).finalize()[..8])
     }
 
-    /// As text, for who may have it.
+    /// Returns the key itself in hex. The result is secret.
     pub fn to_hex(&self) -> String {
         hex::encode(self.bytes)
     }
 
-    /// From what [`Self::to_hex`] gives.
+    /// Parses the output of [`Self::to_hex`].
     pub fn from_hex(text: &str) -> Result<Self> {
         let mut bytes = [0; KEY_LEN];
         let read = hex::decode_to_slice(text.trim(), &mut bytes);
         read.map(|()| Self::from_bytes(bytes)).map_err(|_| Error::failed("the key of secrets is damaged"))
     }
 
-    /// The value encrypted, in hexadecimal digits: a nonce of its own, then the text and its proof. Chance gives the same nonce to two of
-    /// four billion values with a probability of one in a billion.
+    /// Encrypts a value, and returns a random nonce, the ciphertext and the tag in hex. Among four billion values, the
+    /// probability of a repeated nonce is about one in a billion.
     pub fn seal(&self, value: &[u8]) -> String {
         self.seal_with(env::random_bytes(), value)
     }
@@ -70,7 +70,7 @@ impl SealKey {
         hex::encode([&nonce[..], &text].concat())
     }
 
-    /// The value again.
+    /// Decrypts the output of [`Self::seal`]. Fails if it is damaged or was encrypted with another key.
     pub fn open(&self, sealed: &str) -> Result<Vec<u8>> {
         let bytes = hex::decode(sealed).map_err(|_| damaged())?;
         let (nonce, text) = bytes.split_first_chunk::<NONCE_LEN>().ok_or_else(damaged)?;

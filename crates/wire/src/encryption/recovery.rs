@@ -11,7 +11,8 @@ use base::env;
 use ring::hkdf::{HKDF_SHA256, Salt};
 use x25519_dalek::{PublicKey, StaticSecret};
 
-/// Memory in KiB, passes and lanes: the second recommendation of RFC 9106, section 4. A part of the stored format.
+/// The Argon2 cost: memory in KiB, passes and lanes. This is the second recommendation of RFC 9106, section 4, and is part of the
+/// stored format.
 const COST: (u32, u32, u32) = (64 * 1024, 3, 4);
 
 /// The passphrase without what an editor adds invisibly: a byte order mark, and white space at the end.
@@ -19,10 +20,10 @@ pub fn canonical(passphrase: &str) -> &str {
     passphrase.trim_start_matches(BOM).trim_end()
 }
 
-/// The forms in which a passphrase may have been set, the likeliest first.
+/// Returns the forms in which a passphrase may have been set, most likely first.
 ///
-/// Release befae8b kept a byte order mark and trailing spaces. The original file gives that form exactly, and a user who types the
-/// passphrase gets up to two spaces tried.
+/// Clusters may have stored it with a byte order mark or trailing spaces. The original file reproduces that form exactly. For a
+/// typed passphrase, up to two trailing spaces are tried.
 fn stored_forms(passphrase: &str) -> Vec<String> {
     let (clean, mut forms) = (canonical(passphrase), Vec::new());
     let endings = [&passphrase.trim_start_matches(BOM)[clean.len()..], "", " ", "  "];
@@ -35,13 +36,13 @@ fn stored_forms(passphrase: &str) -> Vec<String> {
     forms
 }
 
-/// What keys can be wrapped for. Blocks for a fraction of a second.
+/// Derives the public key that keys are wrapped for, with a new salt. Blocks for a fraction of a second.
 pub fn recipient(passphrase: &str) -> Result<Recovery> {
     let salt = hex::encode(env::random_bytes::<16>());
     Ok(Recovery { recipient: public_key_hex(&derive_private_key(canonical(passphrase), &salt)?), salt, ..Recovery::default() })
 }
 
-/// These keys, wrapped for the same passphrase.
+/// Wraps these keys for the passphrase of an existing recovery record.
 pub fn wrap(recovery: &Recovery, keys: &str) -> Result<Recovery> {
     let once = StaticSecret::from(env::random_bytes::<KEY_LEN>());
     let mut fresh = Recovery { sender: public_key_hex(&once), ..recovery.clone() };
@@ -49,7 +50,7 @@ pub fn wrap(recovery: &Recovery, keys: &str) -> Result<Recovery> {
     Ok(fresh)
 }
 
-/// The keys again. Blocks for a fraction of a second for each form of the passphrase that it tries.
+/// Unwraps the keys with the passphrase. Blocks for a fraction of a second for each form of the passphrase that it tries.
 pub fn unwrap(recovery: &Recovery, passphrase: &str) -> Result<String> {
     let mut candidates = stored_forms(passphrase).into_iter().map(|form| derive_private_key(&form, &recovery.salt));
     let own = candidates.find(|key| !key.as_ref().is_ok_and(|key| public_key_hex(key) != recovery.recipient));

@@ -1,4 +1,4 @@
-//! A command in a container, run by a program rather than a person: bytes in, bytes out, and how it ended.
+//! Runs a non-interactive command over an `exec` stream: sends its input, and collects its output and exit code.
 
 use crate::{
     Upgraded,
@@ -13,23 +13,22 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 /// Bytes of standard error that are kept.
 const MAX_STDERR_BYTES: usize = 4_096;
 
-/// How a command ended.
+/// The exit code and error output of a command.
 pub struct CommandExit {
-    /// Its exit code.
     pub code: i32,
-    /// The beginning of its standard error.
+    /// The first [`MAX_STDERR_BYTES`] of the command's standard error.
     pub stderr: String,
 }
 
 impl CommandExit {
-    /// Nothing if it ended with 0; else the error, with the command's own words as details.
+    /// Returns `Ok` if the command exited with 0. Otherwise returns `error`, with the lines of standard error as details.
     pub fn success_or(self, error: Error) -> Result<()> {
         let lines = self.stderr.lines().filter(|line| !line.trim().is_empty());
         if self.code == 0 { Ok(()) } else { Err(lines.fold(error, |error, line| error.detail(line))) }
     }
 }
 
-/// Sends all input and writes all output, until the command of this stream has ended.
+/// Sends `input` to the command on this stream, and copies its standard output to `output` until it exits.
 pub async fn run(stream: Upgraded, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<CommandExit> {
     let (reader, writer) = tokio::io::split(stream);
     tokio::select! {
@@ -38,7 +37,8 @@ pub async fn run(stream: Upgraded, input: impl AsyncRead + Unpin, output: impl A
     }
 }
 
-/// Ends only when the input cannot be read. That the command takes no more is told by its end.
+/// Sends the input to the command, and returns only if the input cannot be read. Write errors are ignored, because the command's
+/// exit reports the outcome.
 async fn send_input(mut input: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + Unpin) -> Error {
     let mut buffer = vec![0; FRAME_MAX];
     loop {

@@ -8,10 +8,10 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// Kind and length in front of each payload.
+/// The size of a frame's header, which holds the kind and the payload length.
 const HEADER_LEN: usize = 5;
 
-/// Reads one frame; `None` when the stream ends between two. *Not* cancel safe: in a `select!` use [`FrameReader`].
+/// Reads one frame, or returns `None` if the stream ends between frames. *Not* cancel safe: in a `select!`, use [`FrameReader`].
 pub async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> Result<Option<(FrameKind, Bytes)>> {
     let mut header = [0; HEADER_LEN];
     if reader.read(&mut header[..1]).await.map_err(broken)? == 0 {
@@ -44,12 +44,11 @@ pub struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// Frames of this stream, from its next byte on.
     pub fn new(reader: R) -> Self {
         Self { reader, buffer: BytesMut::new() }
     }
 
-    /// The next frame; `None` when the stream ends between two. Cancel safe.
+    /// Returns the next frame, or `None` if the stream ends between frames. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<(FrameKind, Bytes)>> {
         loop {
             if let Some(frame) = self.take_frame()? {
@@ -98,7 +97,7 @@ mod tests {
     };
     use tokio::io::ReadBuf;
 
-    /// Gives a few bytes at a time and is not ready every other time.
+    /// A reader that returns a few bytes at a time, and is pending on every other poll.
     struct SlowReader<'a> {
         bytes: &'a [u8],
         step: usize,
@@ -144,7 +143,7 @@ mod tests {
                 for (kind, payload) in &frames {
                     let expected = Some((*kind, Bytes::copy_from_slice(payload)));
                     assert_eq!(read_frame(&mut plain).await.unwrap(), expected);
-                    // Dropped whenever it has to wait, as in a `select!`.
+                    // The future is dropped whenever it is pending, as in a `select!`.
                     let frame = loop {
                         tokio::select! { biased; frame = reader.next() => break frame.unwrap(), () = std::future::ready(()) => {} }
                     };

@@ -1,4 +1,4 @@
-//! Values in both directions of a stream, a line of JSON each.
+//! A bidirectional message channel over a byte stream, with one line of JSON per message.
 
 use api::{Error, Result};
 use futures_util::StreamExt as _;
@@ -6,7 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::{FramedRead, LinesCodec};
 
-/// Longest line in bytes. One may hold a cluster's whole store.
+/// The maximum length of a line in bytes. One message may hold a cluster's whole store.
 const LINE_MAX: usize = 1 << 30;
 
 /// The receiving half.
@@ -15,7 +15,7 @@ pub struct Incoming(FramedRead<Box<dyn AsyncRead + Send + Unpin>, LinesCodec>);
 /// The sending half.
 pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
 
-/// Both halves of a dialogue.
+/// Splits a byte stream into the receiving and sending halves of a channel.
 pub fn split(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> (Incoming, Outgoing) {
     let (from, to) = tokio::io::split(stream);
     (Incoming(FramedRead::new(Box::new(from), LinesCodec::new_with_max_length(LINE_MAX))), Outgoing(Box::new(to)))
@@ -26,7 +26,7 @@ fn broken<E>(_: E) -> Error {
 }
 
 impl Incoming {
-    /// The next value. The end of the stream is an error. Cancelling this loses nothing.
+    /// Receives the next message. The end of the stream is an error. Cancel safe.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
         let line = self.0.next().await.ok_or_else(|| broken(()))?.map_err(broken)?;
         serde_json::from_str(&line)
@@ -42,7 +42,7 @@ impl Outgoing {
         self.0.flush().await.map_err(broken)
     }
 
-    /// Tells the other side that nothing follows.
+    /// Shuts down the sending half, so that the peer sees the end of the stream.
     pub async fn close(&mut self) {
         let _ = self.0.shutdown().await;
     }

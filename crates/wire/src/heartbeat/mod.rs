@@ -1,11 +1,11 @@
-//! Signs of life: one small authenticated datagram every [`INTERVAL`], from a thread of its own, so that a busy agent does not
-//! look dead.
+//! Heartbeats: one small authenticated datagram every [`INTERVAL`]. A dedicated thread sends them, so that a busy agent is not
+//! considered dead.
 //!
-//! A datagram is `magic (4) ‖ counter (8, big endian) ‖ name (1..=63) ‖ tag (16)`; the tag is HMAC-SHA256 (RFC 2104) over all
-//! before it, truncated to 16 bytes (RFC 4868, section 2.1), with a key that the agent sends over mTLS when its session begins.
+//! A datagram is `magic (4) ‖ counter (8, big endian) ‖ name (1..=63) ‖ tag (16)`. The tag is the HMAC-SHA256 (RFC 2104) of the
+//! preceding bytes, truncated to 16 bytes (RFC 4868, section 2.1). The agent sends the key over mTLS when its session starts.
 //!
-//! The manager acknowledges every second beat with a datagram of the same form and another magic. An agent thereby notices a dead
-//! manager in about a second, where TCP takes ten.
+//! The manager acknowledges every second heartbeat with a datagram of the same form and a different magic. An agent therefore
+//! detects a dead manager in about a second, where TCP takes ten.
 
 use api::{Error, Name, Result};
 use base::{env, sync::IgnorePoison as _};
@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-/// Time between two beats.
+/// The time between two heartbeats.
 pub const INTERVAL: Duration = Duration::from_millis(250);
 /// Header of `GET /v1/agent/assignment` in which an agent sends its session's key.
 pub const HEADER: &str = "roost-heartbeat-key";
@@ -33,7 +33,7 @@ const ACK_EVERY: u64 = 2;
 const ACKS_READ_MAX: usize = 16;
 const TAG_LEN: usize = 16;
 const COUNTER_LEN: usize = 8;
-/// Longest datagram: everything, with the longest name.
+/// The size of a datagram with the longest possible server name, in bytes.
 const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + api::primitives::name::NAME_MAX + TAG_LEN;
 
 /// The secret of one session between an agent and its manager.
@@ -41,15 +41,14 @@ const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + api::primitives::name::N
 pub struct Key([u8; 32]);
 
 impl Key {
-    /// A fresh one.
     pub fn random() -> Self {
         Self(env::random_bytes())
     }
-    /// For the header.
+    /// Encodes the key for the [`HEADER`] header.
     pub fn to_hex(&self) -> String {
         hex::encode(self.0)
     }
-    /// From the header: 64 hex digits.
+    /// Parses the value of the [`HEADER`] header, which is 64 hex digits.
     pub fn from_hex(text: &str) -> Result<Self> {
         let mut bytes = [0; 32];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| Error::usage(format!("{HEADER} must be 64 hex digits")))?;
@@ -57,7 +56,7 @@ impl Key {
     }
 
     fn mac(&self, message: &[u8]) -> Hmac<Sha256> {
-        // A key shorter than the hash's block counts as filled up with zeros (RFC 2104, section 2).
+        // HMAC pads a key that is shorter than the hash's block with zeros (RFC 2104, section 2).
         let mut block = [0; 64];
         block[..self.0.len()].copy_from_slice(&self.0);
         let mut mac = Hmac::<Sha256>::new(&block.into());
@@ -86,7 +85,7 @@ fn seal_as(magic: &[u8; 4], name: &Name, counter: u64, key: &Key) -> Vec<u8> {
     datagram
 }
 
-/// Name, counter, what is covered by the tag, and the tag; nothing of it verified.
+/// Splits a datagram into the name, the counter, the authenticated bytes and the tag, without verifying anything.
 fn split<'a>(magic: &[u8; 4], datagram: &'a [u8]) -> Option<(Name, u64, &'a [u8], &'a [u8])> {
     let (message, tag) = datagram.split_at_checked(datagram.len().checked_sub(TAG_LEN)?)?;
     let (counter, name) = message.strip_prefix(magic)?.split_first_chunk::<COUNTER_LEN>()?;
@@ -94,7 +93,7 @@ fn split<'a>(magic: &[u8; 4], datagram: &'a [u8]) -> Option<(Name, u64, &'a [u8]
     Some((name, u64::from_be_bytes(*counter), message, tag))
 }
 
-/// Sends beats until dropped. A send that fails (no route, no buffer) is like one lost on the way: the next is tried all the same.
+/// Sends heartbeats until it is dropped. A failed send, such as for a missing route or buffer, is treated as a lost datagram.
 pub struct Sender {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -117,8 +116,8 @@ impl Shared {
 }
 
 impl Sender {
-    /// Begins to send the beats of this server to the manager's UDP port. Each sender needs a key of its own: it counts from
-    /// 1, and a listener that has heard a greater count with that key would take the beats for replays.
+    /// Starts sending this server's heartbeats to the manager's UDP port. Each sender needs a new key, because it counts from 1,
+    /// and a listener that has seen a higher counter with the key would reject its heartbeats as replays.
     pub fn start(name: Name, manager: SocketAddr, key: Key) -> Self {
         Self::with_acks(name, manager, key, || {})
     }
@@ -134,7 +133,7 @@ impl Sender {
         Self { shared, thread }
     }
 
-    /// The manager is elsewhere now; the next beat goes there, at once.
+    /// Changes the manager's address, and sends a heartbeat there immediately.
     pub fn set_manager(&self, manager: SocketAddr) {
         self.shared.lock().manager = manager;
         self.shared.changed.notify_all();
@@ -178,20 +177,20 @@ fn send_heartbeats(shared: &Shared, name: &Name, key: &Key, acknowledged: impl F
     }
 }
 
-/// The greatest counter among the valid acknowledgements that wait at a non-blocking socket.
+/// Reads the pending acknowledgements from a non-blocking socket, and returns the highest valid counter.
 fn read_acks(socket: &UdpSocket, key: &Key) -> Option<u64> {
     let mut buffer = [0; DATAGRAM_MAX + 1];
     let received = (0..ACKS_READ_MAX).map_while(|_| socket.recv(&mut buffer).ok().map(|length| open_ack(&buffer[..length], key)));
     received.flatten().max()
 }
 
-/// The counter of an acknowledgement that was made with this key.
+/// Returns an acknowledgement's counter if its tag is valid for this key.
 fn open_ack(datagram: &[u8], key: &Key) -> Option<u64> {
     let (_, counter, message, tag) = split(ACK_MAGIC, datagram)?;
     key.mac(message).verify_truncated_left(tag).is_ok().then_some(counter)
 }
 
-/// Sends with the socket at hand, or a new one: the address family may have changed, or the old one is unusable.
+/// Sends a datagram. A new socket is opened if the address family has changed or the previous send failed.
 fn send(socket: &mut Option<UdpSocket>, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
     let open = match socket.take() {
         Some(open) if open.local_addr()?.is_ipv4() == to.is_ipv4() => open,
@@ -207,7 +206,7 @@ fn send(socket: &mut Option<UdpSocket>, to: SocketAddr, datagram: &[u8]) -> io::
     Ok(())
 }
 
-/// Hears the beats of the servers whose keys it was given.
+/// Receives the heartbeats of the servers whose keys are registered with it.
 pub struct Listener {
     socket: tokio::net::UdpSocket,
     sessions: Mutex<HashMap<Name, Session>>,
@@ -215,25 +214,25 @@ pub struct Listener {
 
 struct Session {
     key: Key,
-    /// Counter of the newest beat; only greater ones are new.
+    /// The counter of the newest heartbeat. Only higher counters are accepted.
     last: u64,
 }
 
 impl Listener {
-    /// Hears at this address.
+    /// Binds the UDP socket at this address.
     pub async fn bind(address: SocketAddr) -> Result<Self> {
         let socket = tokio::net::UdpSocket::bind(address).await;
         let socket = socket.map_err(|e| crate::server::cannot_listen(&format!("{address}/udp"), &e))?;
         Ok(Self { socket, sessions: Mutex::default() })
     }
 
-    /// The address it hears at.
+    /// Returns the socket's local address.
     pub fn address(&self) -> Result<SocketAddr> {
         self.socket.local_addr().map_err(|e| Error::failed(format!("the heartbeat socket has no address: {e}")))
     }
 
-    /// A server began a session: from now on only beats with this key count. Setting the same key again changes nothing, so
-    /// that old beats cannot be replayed.
+    /// Registers the key of a server's new session, and rejects heartbeats with any other key from now on. Setting the same key
+    /// again keeps the counter, so that old heartbeats cannot be replayed.
     pub fn set_key(&self, server: &Name, key: Key) {
         let mut sessions = self.lock();
         if sessions.get(server).is_none_or(|session| session.key != key) {
@@ -241,18 +240,18 @@ impl Listener {
         }
     }
 
-    /// The server is no member any more.
+    /// Removes the session of a server that has left the cluster.
     pub fn forget(&self, server: &Name) {
         self.lock().remove(server);
     }
 
-    /// Waits for a valid, fresh beat and says whose it is. Junk is dropped silently. Cancel safe.
+    /// Waits for a valid, new heartbeat and returns its server's name. Invalid datagrams are dropped silently. Cancel safe.
     pub async fn next(&self) -> Result<Name> {
         let mut buffer = [0; DATAGRAM_MAX + 1];
         loop {
             let (length, from) = match self.socket.recv_from(&mut buffer).await {
                 Ok(received) => received,
-                // An ICMP answer to something else: no reason to stop hearing.
+                // This is an ICMP error for an earlier datagram, so keep listening.
                 Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => continue,
                 Err(e) => return Err(Error::failed(format!("cannot hear heartbeats: {e}"))),
             };

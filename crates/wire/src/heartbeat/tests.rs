@@ -1,4 +1,4 @@
-//! Beats arrive, and nothing else counts as one.
+//! Tests that heartbeats are delivered, and that other datagrams are rejected.
 
 use super::*;
 use proptest::prelude::*;
@@ -61,7 +61,7 @@ async fn the_thread_survives_errors_and_follows_the_manager() {
     let key = Key::random();
     first.set_key(&name("s1"), key.clone());
     second.set_key(&name("s1"), key.clone());
-    // A network that no datagram may be sent to: broadcast without permission.
+    // Sends to the broadcast address fail, because the socket has no broadcast permission.
     let sender = Sender::start(name("s1"), ([255, 255, 255, 255], 7443).into(), key);
     tokio::time::sleep(Duration::from_millis(450)).await;
     sender.set_manager(first.address().unwrap());

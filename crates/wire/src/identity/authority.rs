@@ -1,4 +1,4 @@
-//! The cluster's certificate authority: makes and signs certificates, whose subject the caller decides.
+//! The cluster's certificate authority. It creates and signs certificates for a subject that the caller chooses.
 
 use super::{Identity, Principal};
 use api::{Error, Name, Result};
@@ -11,19 +11,19 @@ use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc, time::Duration};
 
-/// How long an authority's certificate is valid. Replacing one touches every server, so it outlives most clusters.
+/// The validity of the CA's certificate. It outlasts most clusters, because replacing it affects every server.
 pub const AUTHORITY_VALIDITY: Duration = Duration::from_secs(3650 * 86_400);
-/// Certificates begin this much before they are made, because clocks differ between servers.
+/// Certificates are backdated by this much, because the servers' clocks differ.
 pub const CLOCK_SKEW: Duration = Duration::from_secs(60);
-/// No certificate is made for longer than this, whatever is asked for; also keeps the date inside what X.509 can write.
+/// The upper limit on any certificate's validity. It also keeps the expiry date within the range of X.509.
 const MAX_VALIDITY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Whom a certificate is for.
+/// The subject of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A server of the cluster: may both call and be called.
+    /// A server of the cluster. Its certificate is valid for both TLS clients and TLS servers.
     Server(Name),
-    /// A person or program: may only call.
+    /// A user or program. Its certificate is valid only for TLS clients.
     User(Name),
 }
 
@@ -44,14 +44,14 @@ pub struct Authority {
     issuer: Arc<Issuer<'static, KeyPair>>,
 }
 
-/// When a certificate begins and ends, milliseconds since 1970.
+/// A certificate's validity period, in milliseconds since the Unix epoch.
 pub(crate) struct ValidityPeriod {
     pub from: u64,
     pub until: u64,
 }
 
 impl ValidityPeriod {
-    /// From a little before now, for this long.
+    /// Returns a period that starts [`CLOCK_SKEW`] ago and ends `valid` from now.
     pub fn from_now(valid: Duration) -> Self {
         let now = env::now_millis();
         Self { from: now.saturating_sub(millis(CLOCK_SKEW)), until: now.saturating_add(millis(valid.min(MAX_VALIDITY))) }
@@ -59,7 +59,7 @@ impl ValidityPeriod {
 }
 
 impl Authority {
-    /// A new authority for the cluster of this name, valid for [`AUTHORITY_VALID`].
+    /// Creates a CA for the cluster of this name, valid for [`AUTHORITY_VALIDITY`].
     pub fn create(cluster: &str) -> Result<Self> {
         let key = KeyPair::generate().map_err(|e| failed("cannot make the authority's key", &e))?;
         let mut params = params(&format!("roost authority of {cluster}"), &ValidityPeriod::from_now(AUTHORITY_VALIDITY));
@@ -69,7 +69,7 @@ impl Authority {
         Self::from_pem(&certificate.pem(), &key.serialize_pem())
     }
 
-    /// The authority kept as PEM. Fails if either text is damaged or the key belongs to another certificate.
+    /// Loads a CA from PEM. Fails if either text is damaged or the key belongs to another certificate.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self> {
         let key = KeyPair::from_pem(key).map_err(|e| failed("cannot read the authority's key", &e))?;
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
@@ -86,17 +86,17 @@ impl Authority {
         &self.certificate
     }
 
-    /// The authority's private key, PEM. Whoever has it can be anybody.
+    /// Returns the CA's private key in PEM. This key can issue a certificate for any identity in the cluster.
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// SHA-256 of the certificate's DER, hex: what a join token pins.
+    /// Returns the SHA-256 of the certificate's DER in hex, which is the value that a join token pins.
     pub fn fingerprint(&self) -> String {
         hex::encode(Sha256::digest(&self.der))
     }
 
-    /// Makes a key and a certificate for it: the first server, users.
+    /// Generates a key and issues a certificate for it. This is used for the first server and for users.
     pub fn issue(&self, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<Identity> {
         self.issue_for(subject, &ValidityPeriod::from_now(valid), addresses)
     }
@@ -107,14 +107,15 @@ impl Authority {
         Ok(Identity { certificate, key: key.serialize_pem(), authority: self.certificate.to_string() })
     }
 
-    /// Signs the public key of a request (PEM). The subject decides; whatever else the request asks for is ignored.
+    /// Issues a certificate for the public key in a PEM signing request. The certificate is for `subject`, and all other content
+    /// of the request is ignored.
     pub fn sign(&self, csr_pem: &str, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<String> {
         let request = CertificateSigningRequestParams::from_pem(csr_pem)
             .map_err(|e| Error::usage(format!("the certificate signing request for {subject} cannot be used: {e}")))?;
         self.certify(&request.public_key, &leaf(subject, &ValidityPeriod::from_now(valid), addresses))
     }
 
-    /// A server's identity with a certificate for these host names and IP addresses. Key, subject and validity stay.
+    /// Reissues a server's certificate for these host names and IP addresses. The key, subject and validity stay the same.
     pub(crate) fn with_hosts(&self, identity: &Identity, hosts: &BTreeSet<String>) -> Result<Identity> {
         let Principal::Server { name, .. } = identity.principal()? else {
             return Err(Error::failed("only servers have host names"));
@@ -135,13 +136,13 @@ impl Authority {
     }
 }
 
-/// A request for another certificate of a key (PEM) that is there already: CSR PEM.
+/// Creates a certificate signing request for an existing key. Both are in PEM.
 pub fn signing_request_for(key: &str) -> Result<String> {
     let key = KeyPair::from_pem(key).map_err(|e| failed("cannot read this server's key", &e))?;
     serialize_request(&key)
 }
 
-/// A new key and a request for a certificate of it: (CSR PEM, key PEM). The key never leaves the server.
+/// Generates a key, and returns a certificate signing request for it and the key, both in PEM. The key never leaves the server.
 pub fn signing_request() -> Result<(String, String)> {
     let key = KeyPair::generate().map_err(|e| failed("cannot make a key", &e))?;
     Ok((serialize_request(&key)?, key.serialize_pem()))
@@ -174,7 +175,7 @@ pub(crate) fn params(common_name: &str, period: &ValidityPeriod) -> CertificateP
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + Duration::from_millis(period.from);
     params.not_after = epoch + Duration::from_millis(period.until);
-    // Positive and at most 20 octets (RFC 5280, section 4.1.2.2).
+    // A serial number must be positive and at most 20 octets long (RFC 5280, section 4.1.2.2).
     let mut serial: [u8; 16] = env::random_bytes();
     serial[0] = serial[0] & 0x7f | 0x40;
     params.serial_number = Some(SerialNumber::from_slice(&serial));

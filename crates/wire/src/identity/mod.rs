@@ -1,4 +1,4 @@
-//! Who somebody is: certificate and key kept on disk, and the caller read off a verified certificate.
+//! mTLS identities: a certificate and key stored on disk, and the principal that a verified certificate identifies.
 
 pub mod authority;
 
@@ -18,13 +18,12 @@ use std::{
 };
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
-/// File of an identity inside its directory. One file, so that certificate and key are replaced together or not at all.
+/// The name of the identity file. A single file lets the certificate and key be replaced atomically.
 pub const FILE: &str = "identity.pem";
 
-/// Certificate, private key and the authority that vouches for it; all PEM.
+/// A certificate, its private key and the issuing CA's certificate, all in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Certificate.
     pub certificate: String,
     /// Private key, PKCS #8.
     pub key: String,
@@ -39,7 +38,7 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// Reads the identity kept in this directory. [`api::Kind::NotFound`] if there is none.
+    /// Reads the identity stored in this directory. Fails with [`api::Kind::NotFound`] if there is none.
     pub fn load(dir: &Path) -> Result<Self> {
         let path = dir.join(FILE);
         let text = fs::read_to_string(&path).map_err(|e| match e.kind() {
@@ -53,7 +52,7 @@ impl Identity {
         })
     }
 
-    /// Keeps the identity in this directory, which is made if need be (mode 0700): atomically, readable by root only (0600).
+    /// Writes the identity atomically to a file with mode 0600. The directory is created with mode 0700 if it is missing.
     pub fn save(&self, dir: &Path) -> Result<()> {
         let path = dir.join(FILE);
         self.write(dir, &path).map_err(|e| Error::failed(format!("cannot write {}: {e}", path.display())))
@@ -102,19 +101,19 @@ impl Identity {
             && CertificateDer::from_pem_slice(self.authority.as_bytes()).is_ok()
     }
 
-    /// SHA-256 of the public key (SPKI), hex: stays the same when a certificate is renewed for the same key.
+    /// Returns the SHA-256 of the public key (SPKI) in hex. It stays the same when a certificate is renewed for the same key.
     pub fn fingerprint(&self) -> Result<String> {
         fingerprint(&self.certificate)
     }
 
-    /// When the certificate ends.
+    /// Returns the certificate's expiry time.
     pub fn expires(&self) -> Result<Timestamp> {
         let der = self.certificate_der()?;
         let seconds = parse(&der)?.validity().not_after.timestamp();
         Ok(Timestamp(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)))
     }
 
-    /// Who this is to others.
+    /// Returns the principal that this identity authenticates as.
     pub fn principal(&self) -> Result<Principal> {
         Principal::from_certificate(&self.certificate_der()?)
     }
@@ -132,28 +131,28 @@ impl Identity {
     }
 }
 
-/// Who makes a request; the servers of [`crate::server`] put it into every request's extensions. Also an axum extractor.
+/// The authenticated caller of a request. The servers of [`crate::server`] put it into every request's extensions. It is also an
+/// axum extractor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Principal {
     /// Root on this machine, through the Unix socket.
     Root,
     /// A server of the cluster.
     Server {
-        /// Its name.
         name: Name,
-        /// SHA-256 of its public key, hex.
+        /// The SHA-256 of the server's public key, in hex.
         fingerprint: String,
     },
     /// A user with a certificate.
     User(Name),
-    /// The holder of the API token with this id. The manager puts it in when it has checked the token.
+    /// A client with the API token of this id. The manager sets this after it has verified the token.
     Token(String),
-    /// TLS without a client certificate.
+    /// A client without a certificate.
     Anonymous,
 }
 
 impl Principal {
-    /// Reads a *verified* certificate.
+    /// Reads the principal from a certificate, which must already be *verified*.
     pub(crate) fn from_certificate(der: &[u8]) -> Result<Self> {
         let certificate = parse(der)?;
         let subject = certificate.subject();
@@ -185,7 +184,7 @@ impl<S: Sync> FromRequestParts<S> for Principal {
     }
 }
 
-/// SHA-256 of the public key (SPKI) in a certificate (PEM), hex: what [`Who::Server`] carries.
+/// Returns the SHA-256 of the public key (SPKI) in a PEM certificate, in hex. [`Principal::Server`] carries this value.
 pub fn fingerprint(certificate_pem: &str) -> Result<String> {
     key_fingerprint(&certificate_der(certificate_pem)?)
 }

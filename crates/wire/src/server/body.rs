@@ -1,4 +1,4 @@
-//! What handlers take and give: JSON within a limit, errors with their status, streams of lines.
+//! Request and response bodies for handlers: size-limited JSON, errors with their HTTP status, and NDJSON streams.
 
 use api::{
     Error, Result,
@@ -17,13 +17,13 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// A request's JSON body must have arrived this long after its head.
+/// The timeout for a request's JSON body, counted from the end of its headers.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Lines that are sent together at the most.
+/// The maximum number of NDJSON lines in one chunk.
 const MAX_BATCH_LINES: usize = 256;
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 
-/// An error as an HTTP answer: status from its kind, itself as JSON.
+/// An error as an HTTP response. The status follows from its kind, and the body is the error in JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError(pub Error);
 
@@ -40,7 +40,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// A refusal of the registry as an HTTP answer, as its specification has them.
+/// A registry error as an HTTP response, in the format of the OCI distribution specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryError(pub OciError);
 
@@ -57,10 +57,11 @@ impl IntoResponse for RegistryError {
     }
 }
 
-/// A request's JSON body, at most [`REQUEST_BODY`] bytes; an empty one counts as `null`. Refusals are sentences.
+/// An extractor for a JSON request body of at most [`REQUEST_BODY`] bytes. An empty body counts as `null`. Rejections are
+/// user-facing errors.
 pub struct Body<T>(pub T);
 
-/// Why a body was refused, with the status that says it.
+/// The error and HTTP status for a rejected request body.
 pub struct BodyRejection(StatusCode, Error);
 
 impl BodyRejection {
@@ -75,7 +76,7 @@ impl IntoResponse for BodyRejection {
         let mut response = ApiError(self.1).into_response();
         *response.status_mut() = self.0;
         if self.0 == StatusCode::PAYLOAD_TOO_LARGE || self.0 == StatusCode::REQUEST_TIMEOUT {
-            // The rest of the body will not be read, so nothing can follow it.
+            // The rest of the body will not be read, so the connection cannot be reused.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
@@ -112,17 +113,17 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     api::primitives::text::json(bytes, "the request's body")
 }
 
-/// What a channel brings, until nobody sends any more.
+/// Converts a channel receiver into a stream, which ends when all senders are dropped.
 pub fn receiver_stream<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> {
     futures_util::stream::unfold(receiver, |mut receiver| async { receiver.recv().await.map(|value| (value, receiver)) })
 }
 
-/// An answer of one JSON line for each value, sent as they come.
+/// Returns a response that streams each value as one line of JSON.
 pub fn ndjson<T: Serialize + Send + 'static>(stream: impl Stream<Item = T> + Send + 'static) -> Response {
     batched_response(stream.map(|value| line(&value)))
 }
 
-/// Like [`ndjson`]; an error ends the stream, and the client's [`crate::client::Lines`] hands it on in its own words.
+/// Like [`ndjson`], but an error ends the stream. The client's [`crate::client::Lines`] returns that error unchanged.
 pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = Result<T>> + Send + 'static) -> Response {
     let lines = stream.scan(false, |failed, value| {
         let line = match value {
@@ -138,7 +139,8 @@ pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = 
     batched_response(lines)
 }
 
-/// Lines that are there together go together: one at a time, each would cost a system call and a chunk on every server it passes.
+/// Builds a streaming response that batches the lines that are ready. Sent singly, each line would cost a system call and a chunk
+/// on every server that it passes.
 fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> Response {
     let together = lines
         .ready_chunks(MAX_BATCH_LINES)

@@ -1,4 +1,5 @@
-//! Cuts a connection when the credentials of its request end, whatever flows on it by then: lines, an upload, an upgraded stream.
+//! Aborts a connection when its request's credentials expire or are revoked, even during a streamed response, an upload or an
+//! upgraded stream.
 
 use crate::connection::io::Connection;
 use base::sync::IgnorePoison as _;
@@ -11,7 +12,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// One for each direction, because a reader and a writer may be two tasks, and both must wake.
+/// One cancellation future per direction, because the reader and the writer may be separate tasks and both must wake.
 type Waits = [Pin<Box<WaitForCancellationFutureOwned>>; 2];
 
 #[derive(Clone, Copy)]
@@ -20,12 +21,12 @@ enum Direction {
     Write,
 }
 
-/// A handle on the connection, in the extensions of every request.
+/// A handle that can abort a connection. Every request has one in its extensions.
 #[derive(Clone, Default)]
 pub struct Breaker(Arc<Mutex<Option<Waits>>>);
 
 impl Breaker {
-    /// Cuts the connection when `ended` is cancelled, unless another request has begun on it.
+    /// Aborts the connection when `ended` is cancelled, unless another request has started on it by then.
     pub fn arm(&self, ended: &CancellationToken) {
         *self.lock() = Some(std::array::from_fn(|_| Box::pin(ended.clone().cancelled_owned())));
     }
@@ -48,7 +49,7 @@ impl Breaker {
     }
 }
 
-/// A connection behind its breaker.
+/// A connection whose reads and writes fail once its [`Breaker`] trips.
 pub(super) struct Guarded {
     io: Connection,
     breaker: Breaker,

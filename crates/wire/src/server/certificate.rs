@@ -1,4 +1,5 @@
-//! The certificate that a server shows. curl and Prometheus compare it with the host in their URL, so a manager's follows its host names.
+//! The certificate that a TLS server presents. curl and Prometheus compare it with the host in their URL, so a manager's is
+//! reissued when its host names change.
 
 use crate::{
     connection::tls,
@@ -12,18 +13,18 @@ use std::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// Gives the TLS settings for the next connection. Cheap to clone.
+/// A provider of the TLS settings for each new connection. Cheap to clone.
 #[derive(Clone)]
 pub struct Certificate(pub(super) Arc<dyn Fn() -> TlsAcceptor + Send + Sync>);
 
 impl Certificate {
-    /// The identity's own certificate.
+    /// Always presents the identity's own certificate.
     pub(super) fn fixed(identity: &Identity) -> Result<Self> {
         let acceptor = acceptor(identity)?;
         Ok(Self(Arc::new(move || acceptor.clone())))
     }
 
-    /// A certificate for the identity's key that is signed again whenever `hosts` gives other names or addresses.
+    /// Presents a certificate for the identity's key, and reissues it whenever `hosts` returns different names or addresses.
     pub fn for_hosts(
         identity: Identity,
         authority: Authority,

@@ -1,4 +1,4 @@
-//! The server: an axum router behind a Unix socket for root or behind mTLS, with every connection within limits.
+//! The HTTP server: serves an axum router on a root-only Unix socket or over mTLS, with limits on every connection.
 
 mod body;
 mod breaker;
@@ -39,22 +39,23 @@ use tower::ServiceExt as _;
 
 /// Connections open at once on one socket; further ones wait in the kernel's queue.
 pub const CONNECTIONS_MAX: u32 = 4096;
-/// A request's head must be complete this long after the connection was opened, or after the answer before.
+/// The timeout for a request's headers, counted from the start of the connection or from the previous response.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// What is under way when the scope stops may take this much longer.
+/// How long requests in progress may continue after the scope stops.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// Pause after `accept` failed, which happens when file descriptors run out: others are being closed meanwhile.
+/// The delay after a failed `accept`. That happens when file descriptors run out, and the delay lets other connections close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A connection's place among [`CONNECTIONS_MAX`]; given back when the last holder is gone.
+/// A connection's permit, one of [`CONNECTIONS_MAX`]. It is released when the last clone is dropped.
 pub(crate) type ConnectionPermit = Arc<OwnedSemaphorePermit>;
 
-/// Serves root on this machine until the scope stops. Replaces the socket of a dead process; refuses if a live one listens.
+/// Serves the router to root on a Unix socket until the scope stops. A dead process's socket is replaced, and a live one is an
+/// error.
 pub async fn serve_unix(router: Router, path: &Path, scope: Scope) -> Result<()> {
     serve_unix_on(router, bind_unix(path).await?, scope).await
 }
 
-/// Like [`serve_unix`], on a socket that is there already.
+/// Like [`serve_unix`], on a socket that is already bound.
 pub async fn serve_unix_on(router: Router, socket: UnixSocket, scope: Scope) -> Result<()> {
     accept(
         || socket.accept(),
@@ -67,7 +68,7 @@ pub async fn serve_unix_on(router: Router, socket: UnixSocket, scope: Scope) -> 
     .await
 }
 
-/// Serves the cluster's members, and who wants to join, until the scope stops.
+/// Serves the router over TLS until the scope stops. Clients without a certificate, such as joining servers, can connect too.
 pub async fn serve_tls(router: Router, address: SocketAddr, identity: Identity, scope: Scope) -> Result<()> {
     serve_tls_on(router, bind(address).await?, identity, scope).await
 }
@@ -97,7 +98,7 @@ pub async fn serve_tls_with(router: Router, listener: TcpListener, certificate: 
     .await
 }
 
-/// Serves anybody, without TLS, on a socket that is bound already: for loopback only.
+/// Serves the router without TLS or authentication, on a socket that is already bound. Use it only on loopback.
 pub async fn serve_plain_on(router: Router, listener: TcpListener, scope: Scope) -> Result<()> {
     accept(
         || listener.accept(),
@@ -118,7 +119,7 @@ pub async fn serve_plain_on(router: Router, listener: TcpListener, scope: Scope)
     .await
 }
 
-/// Binds a TCP socket, so that a caller knows it is there before anything else starts.
+/// Binds a TCP socket, so that the caller can detect a failure before it starts anything else.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
     TcpListener::bind(address).await.map_err(|e| cannot_listen(&address.to_string(), &e))
 }
@@ -133,7 +134,7 @@ pub(crate) fn cannot_listen(address: &str, error: &io::Error) -> Error {
     }
 }
 
-/// Accepts connections until the scope stops; waits for those under way, at most [`GRACE`].
+/// Accepts connections until the scope stops, then waits up to [`SHUTDOWN_GRACE`] for the open ones.
 async fn accept<C, A, H>(next: impl Fn() -> A, scope: &Scope, handle: impl Fn(C, ConnectionPermit) -> H) -> Result<()>
 where
     A: Future<Output = io::Result<C>>,
@@ -161,13 +162,13 @@ where
     Ok(())
 }
 
-/// The TLS handshake, and who it was.
+/// Performs the server's TLS handshake, and returns the stream and the authenticated client.
 async fn accept_tls(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal)> {
     let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(Tcp::new(stream)?).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
         Err((error, stream)) => {
-            // The alert that says why must arrive before the connection is reset.
+            // The TLS alert with the reason must arrive before the connection is reset.
             linger(stream).await;
             return Err(error);
         }
@@ -178,7 +179,7 @@ async fn accept_tls(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Co
     Ok((Box::new(stream), principal))
 }
 
-/// The other end of a connection.
+/// The client of one accepted connection.
 struct Caller {
     principal: Principal,
     address: Option<SocketAddr>,

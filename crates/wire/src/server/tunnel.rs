@@ -1,4 +1,4 @@
-//! Root's socket on a server that is no manager: each connection is carried, byte by byte, to the manager.
+//! The API socket on a server that is not a manager. It relays the bytes of each connection to the manager.
 
 use super::{accept, bind_unix};
 use crate::{
@@ -19,12 +19,12 @@ use tokio::{
     time::timeout,
 };
 
-/// Bytes of a request's head that are read before it is answered with a failure.
+/// The maximum number of request header bytes to read before responding with an error.
 const HEAD_MAX: usize = 64 * 1024;
 
-/// Serves root on this machine with the manager's API, wherever the manager is when a connection is opened, until the scope
-/// stops. The manager sees this server ([`crate::identity::Who::Server`]). If it cannot be reached, the request is answered
-/// with 503 and the reason.
+/// Relays connections from a root-only socket to the manager's current address, until the scope stops. The manager sees this
+/// server as the caller ([`crate::identity::Principal::Server`]). If the manager is unreachable, the response is 503 with the
+/// reason.
 pub async fn tunnel(path: &Path, manager: watch::Receiver<SocketAddr>, identity: Identity, scope: Scope) -> Result<()> {
     let socket = bind_unix(path).await?;
     let identity = Arc::new(identity);
@@ -50,7 +50,8 @@ async fn relay(caller: UnixStream, manager: SocketAddr, identity: &Identity) {
     }
 }
 
-/// Answers whatever is asked with the error. Only after the request's head: an answer to nothing would be a protocol error.
+/// Responds to any request with the error. It first reads the request's headers, because an unsolicited response would be a
+/// protocol error.
 async fn respond_with_error(mut caller: UnixStream, error: &Error) {
     let body = serde_json::to_string(error).unwrap_or_default();
     let status = http::StatusCode::from_u16(error.kind.http_status()).unwrap_or(http::StatusCode::SERVICE_UNAVAILABLE);

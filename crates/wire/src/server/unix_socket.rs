@@ -1,4 +1,4 @@
-//! The Unix socket of root: mode 0600, callers checked, never taken from a process that lives.
+//! The root-only Unix socket. It has mode 0600, checks each client's user id, and never replaces the socket of a live process.
 
 use super::{cannot_listen, is_root};
 use api::{Error, Result};
@@ -9,16 +9,16 @@ use std::{
 };
 use tokio::net::{UnixListener, UnixStream};
 
-/// A listening socket whose file goes when it is dropped.
+/// A listening Unix socket that removes its file when dropped.
 pub struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
-    /// Device and inode of our file: should another process have replaced it, it is not ours to remove.
+    /// The device and inode of the socket file. If another process has replaced the file, it is not removed.
     file: (u64, u64),
 }
 
 impl UnixSocket {
-    /// The next caller that is root; others are turned away. Cancel safe.
+    /// Accepts the next connection from root, and closes connections from other users. Cancel safe.
     pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
         loop {
             let (stream, _) = self.listener.accept().await?;
@@ -38,15 +38,15 @@ impl Drop for UnixSocket {
     }
 }
 
-/// Listens for root at this path, whose directory is made if need be.
+/// Binds a root-only socket at this path, and creates its directory if necessary.
 pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
     ensure_not_in_use(path).await?;
     let cannot = |e: io::Error| cannot_listen(&path.display().to_string(), &e);
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(cannot)?;
     }
-    // Made under another name: when the file appears it has its mode already, and it replaces a stale one in one step.
-    // That name is always the same, so that each start removes what a killed process has left.
+    // Bind under a temporary name, so that the socket appears with its final mode and replaces a stale one atomically. The name
+    // is fixed, so each start removes any leftover of a killed process.
     let new = path.with_extension("new");
     fs::remove_file(&new).ok();
     let bound = UnixListener::bind(&new).and_then(|listener| {
@@ -71,7 +71,7 @@ async fn ensure_not_in_use(path: &Path) -> Result<()> {
     }
     match UnixStream::connect(path).await {
         Err(e) if matches!(e.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound) => Ok(()),
-        // Any other failure, such as a full queue, comes from somebody who listens.
+        // Any other failure, such as a full queue, means that a process is listening.
         _ => Err(Error::conflict(format!("another roost is running here: it listens at {}", path.display()))
             .hint("stop it: roost down")),
     }

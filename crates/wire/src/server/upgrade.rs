@@ -9,8 +9,8 @@ use http::{HeaderValue, StatusCode, header, request::Parts};
 use hyper::upgrade::OnUpgrade;
 use std::{any::Any, borrow::BorrowMut, sync::Arc};
 
-/// The answer to send, and the stream that follows once it has been sent. Await the stream in a task of its own; if the
-/// request did not ask for [`PROTOCOL`], the answer says so and the stream fails.
+/// Returns the upgrade response, and a future for the stream that follows once it is sent. Await the future in a separate task.
+/// If the request did not ask for [`PROTOCOL`], the response is an error and the future fails.
 pub fn upgrade(mut parts: impl BorrowMut<Parts>) -> (Response, BoxFuture<'static, Result<Upgraded>>) {
     let parts = parts.borrow_mut();
     let asked =

@@ -1,4 +1,4 @@
-//! A cluster in one process: an authority, servers, users, and a router that shows what arrives.
+//! A test cluster in one process: a CA, servers, users, and a router whose responses reflect the requests.
 
 use api::{Error, Name, Result};
 use axum::{
@@ -73,7 +73,7 @@ pub fn loopback() -> SocketAddr {
     ([127, 0, 0, 1], 0).into()
 }
 
-/// Root's socket with [`router`], until the scope stops.
+/// Serves [`router`] on a root-only Unix socket, until the returned scope stops.
 pub async fn serve_unix(path: &Path) -> Scope {
     let (scope, socket) = (Scope::new(), server::bind_unix(path).await.unwrap());
     let stop = scope.clone();
@@ -83,7 +83,7 @@ pub async fn serve_unix(path: &Path) -> Scope {
     scope
 }
 
-/// A router that shows what arrives.
+/// Returns the test routes, which echo requests or produce streams, errors and delays.
 pub fn router(scope: Scope) -> Router {
     Router::new()
         .route("/who", get(async |principal: Principal| Json(principal.to_string())))
@@ -120,7 +120,7 @@ pub struct Count {
     count: u32,
 }
 
-/// So many MiB of zeros.
+/// Returns a stream of `mib` MiB of zeros.
 fn zeros(mib: usize) -> impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send {
     stream::iter(std::iter::repeat_n(Bytes::from(vec![0; 1 << 20]), mib).map(Ok))
 }
@@ -138,7 +138,7 @@ async fn measure(request: Request) -> Response {
     server::ndjson(stream::iter([length])).into_response()
 }
 
-/// Answers each byte with itself; says `bye` when the caller has ended its half.
+/// Echoes an upgraded stream, and sends `bye` after the client closes its half.
 async fn echo_stream(request: Request, scope: Scope) -> Response {
     let (parts, body) = request.into_parts();
     drop(axum::body::to_bytes(body, 4096).await);
@@ -155,7 +155,7 @@ async fn echo_stream(request: Request, scope: Scope) -> Response {
     response
 }
 
-/// Sends so many bytes through an echo and gets all back, then `bye`.
+/// Sends `bytes` bytes to the echo stream, and asserts that they all come back, followed by `bye`.
 pub async fn check_echo(client: &Client, bytes: usize) -> Result<()> {
     let stream = client.upgrade("/stream", &json!({"command": ["sh"]})).await?;
     let (mut reader, mut writer) = tokio::io::split(stream);

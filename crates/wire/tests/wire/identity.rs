@@ -1,4 +1,4 @@
-//! Who gets in, and what the others are told.
+//! Tests of mTLS authentication, and of the errors for rejected peers.
 
 use crate::harness::{Cluster, DAY, loopback, name, router};
 use api::{Kind, Result};
@@ -98,7 +98,7 @@ async fn the_server_asked_for_must_be_the_one_that_answers() {
 async fn an_expired_certificate_of_ours_is_named_before_anything_is_sent() {
     let authority = Authority::create("test").unwrap();
     let server = authority.issue(&Subject::Server(name("s2")), Duration::ZERO, &[]).unwrap();
-    // Nobody listens there: it must not even be tried.
+    // Nothing listens at this address, so a connection attempt would give a different error.
     let error = get_principal(&Client::tls(SocketAddr::from(([127, 0, 0, 1], 1)), &server).unwrap()).await.unwrap_err();
     assert_eq!(error.kind, Kind::NotAllowed);
     assert!(error.message.starts_with("the certificate of this server expired on 20"), "{error}");

@@ -1,4 +1,4 @@
-//! Too much, too slow, too wrong: each refused in a sentence, and the server goes on.
+//! Tests that oversized, slow and malformed requests get clear errors and do not disrupt the server.
 
 use crate::harness::{Cluster, serve_unix};
 use api::{Error, Kind, spec::limits::REQUEST_BODY};
@@ -36,7 +36,7 @@ async fn a_hundred_megabytes_are_refused_over_tls() {
     assert_eq!(client.send::<_, Value>(Method::POST, "/echo", &json!(1)).await.unwrap(), json!(1));
 }
 
-/// Over a bare socket, in small pieces, so that this process holds no large body itself.
+/// Sends a request over a raw socket in small pieces, so that this process holds no large body, and returns the response.
 async fn send_raw(path: &std::path::Path, head: &str, piece: &[u8], pieces: usize) -> String {
     let (mut reader, mut writer) = UnixStream::connect(path).await.unwrap().into_split();
     writer.write_all(head.as_bytes()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Everything over real sockets: loopback TCP and Unix sockets, servers and clients in one process.
+//! Integration tests over real loopback TCP and Unix sockets, with servers and clients in one process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests, too, may stop a test")]
 

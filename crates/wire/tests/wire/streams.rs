@@ -1,4 +1,4 @@
-//! What flows: lines, uploads, downloads, upgrades, and all of it passed on.
+//! Tests of NDJSON streams, uploads, downloads and upgrades, both direct and proxied.
 
 use crate::harness::{Cluster, check_echo, name, router};
 use api::{Error, Kind, stream::PROTOCOL};
@@ -98,7 +98,7 @@ async fn a_stream_must_be_asked_for() {
     assert_eq!(error.message, "POST /empty was answered with 200 OK instead of a stream");
 }
 
-/// A manager before the cluster's server: passes everything on, as another server.
+/// Starts a second server that proxies every request through `agent`, as a manager does.
 async fn start_proxy(behind: &Cluster, agent: Client) -> Cluster {
     let pass = move |request: Request| {
         let agent = agent.clone();

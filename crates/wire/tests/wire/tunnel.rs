@@ -1,4 +1,4 @@
-//! Root's socket on a server that is no manager.
+//! Tests of the API socket on a server that is not a manager, which relays to the manager.
 
 use crate::harness::{Cluster, check_echo, loopback};
 use api::Kind;

@@ -1,4 +1,4 @@
-//! Root's socket: its file, its callers, kept connections, and how it ends.
+//! Tests of the root-only Unix socket: its file, access control, connection reuse and shutdown.
 
 use crate::harness::serve_unix;
 use api::{Kind, Result};
@@ -48,7 +48,7 @@ async fn root_is_authenticated_and_errors_arrive_unchanged() {
 async fn the_socket_file_is_private_and_removed_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
-    // What a process leaves that is killed while it starts.
+    // Simulate the leftover of a process that was killed during start-up.
     drop(UnixListener::bind(dir.path().join("api.new")).unwrap());
     let scope = serve_unix(&path).await;
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
@@ -95,7 +95,7 @@ async fn a_client_that_is_not_root_is_rejected() {
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let caller = path.clone();
     let read = Scope::blocking(move || {
-        // The bare system call changes this thread only; the C library's function would change all.
+        // The raw system call changes the user of this thread only. The C library's function would change it for all threads.
         assert_eq!(unsafe { libc::syscall(libc::SYS_setresuid, 65534, 65534, 65534) }, 0);
         let mut stream = UnixStream::connect(caller).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -129,7 +129,7 @@ async fn a_small_request_takes_well_under_a_millisecond() {
     }
     fresh.sort();
     println!("unix socket, new connection: median {:?}, 99 % {:?}", fresh[50], fresh[98]);
-    // An unoptimised build on a busy machine; a release build takes a fraction of it.
+    // The limits allow for an unoptimised build on a busy machine. A release build needs a fraction of them.
     assert!(times[150] < Duration::from_millis(5) && fresh[50] < Duration::from_millis(10));
     scope.stop();
 }

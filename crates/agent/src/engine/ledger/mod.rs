@@ -1,10 +1,10 @@
-//! The ledger: what this server was last told, and what it remembers of its pods, on disk.
+//! The ledger: this server's last assignment and its per-pod records, stored on disk.
 //!
-//! `assignment.json` holds the last assignment, `pods/<id>.json` a [`Record`] each. Files change by rename. They are safe
-//! against the death of the agent, which they are for; what a power cut takes with it, the manager tells again. On a full disk a file
-//! is written in the place it has; when that is too small, it goes, since to know nothing is better than what is not true any more.
+//! `assignment.json` holds the assignment, and each `pods/<id>.json` holds a [`PodRecord`]. Files are replaced by rename, which
+//! protects against a crash of the agent. After a power cut the manager resends whatever was lost. On a full disk a file is
+//! overwritten in place. If that fails too the file is deleted, because no data is better than stale data.
 //!
-//! *Invariant:* an older generation, and different content under the same one, is refused.
+//! *Invariant:* an assignment is rejected if it has an older generation, or the same generation with different content.
 
 use crate::files::projected::FileVersions;
 use api::{
@@ -25,7 +25,7 @@ use std::{
     sync::Arc,
 };
 
-/// Version of the files in the ledger. A newer one is refused.
+/// The format version of the ledger's files. Files with a newer version are rejected.
 pub const VERSION: u32 = 1;
 
 /// Extension of a file that is being written.
@@ -34,99 +34,96 @@ const TEMP_EXTENSION: &str = "new";
 /// Why the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// The file system said no.
+    /// A file system operation failed.
     #[error("ledger {path}: {source}")]
     Io {
-        /// Which file or directory.
         path: PathBuf,
-        /// What it said.
         source: io::Error,
     },
-    /// Written by a newer agent.
+    /// A file was written by a newer agent.
     #[error("ledger {path} has version {found}, this agent knows up to {VERSION}: use the newer agent")]
     Newer {
-        /// Which file.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         found: u32,
     },
 }
 
-/// Why an assignment is not taken.
+/// The reason why an assignment is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignmentRejected {
-    /// It is older than the one this server lives by.
+    /// The assignment is older than the current one.
     #[error("assignment of generation {offered} refused: this server already has generation {held}")]
     Older {
-        /// What was offered.
+        /// The generation of the rejected assignment.
         offered: u64,
-        /// What is held.
+        /// The generation of the current assignment.
         held: u64,
     },
-    /// Same number, other content.
+    /// The assignment has the current generation but different content.
     #[error("assignment of generation {0} refused: it differs from what this server was told under the same generation")]
     Different(u64),
-    /// Meant for somebody else.
+    /// The assignment is for another server.
     #[error("assignment for server {offered} refused: this is server {own}")]
     WrongServer {
-        /// Whom it is for.
+        /// The server that the assignment is for.
         offered: Name,
-        /// Who this is.
+        /// The name of this server.
         own: Name,
     },
-    /// It is not complete in itself.
+    /// A pod refers to a template that the assignment does not contain.
     #[error("assignment refused: {0} refers to template {1:?}, which is not in it")]
     NoTemplate(String, String),
 }
 
-/// What is remembered of a pod, beside what the drivers can see.
+/// The persistent state of a pod that cannot be observed through the drivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodRecord {
-    /// What people call it.
+    /// The pod's name as shown to users.
     pub display: String,
-    /// Which runtime has it.
+    /// The kind of container, which selects the runtime.
     pub kind: ContainerKind,
-    /// Time it may take to stop.
+    /// The grace period for stopping the pod.
     pub grace: Span,
-    /// `PodAssignment::restarts` when it was last started; None when nobody knows, and then nothing asked for counts as new.
+    /// The value of `PodAssignment::restarts` at the last start. If it is unknown (`None`), no restart request counts as new.
     pub asked: Option<u32>,
-    /// Starts so far.
+    /// The number of times the pod has been started.
     pub starts: u32,
-    /// Starts before the last that somebody asked for: those since are its restart policy's.
+    /// The value of `starts` before the last start that a user requested. Later restarts were caused by the restart policy.
     #[serde(default)]
     pub asked_at: u32,
-    /// A probe had it stopped, to be started again whatever its restart policy.
+    /// Whether the pod was stopped in order to be restarted, whatever its restart policy, as after a failed probe.
     #[serde(default)]
     pub revived: bool,
-    /// Its checks passed when they last changed: an adopted pod stays in names and routes.
+    /// Whether the pod was healthy at its last health change. This keeps an adopted pod in DNS and routes.
     pub healthy: bool,
-    /// Stopped on purpose.
+    /// Whether the pod was stopped deliberately.
     pub halted: bool,
-    /// A start was begun and is not known to have worked.
+    /// Whether a start was attempted and has not been confirmed to have succeeded.
     pub starting: bool,
-    /// Failed for good.
+    /// Set if the pod has failed permanently.
     pub failed: Option<Failure>,
-    /// Versions of the files it was given; None when nobody knows, and then what is told counts as given.
+    /// The versions of the pod's projected files. If they are unknown (`None`), the assigned versions are assumed.
     #[serde(default)]
     pub given: Option<FileVersions>,
-    /// Limits it is held to, of each container; None when nobody knows, and then what is told counts as held.
+    /// The resource limits applied to each container. If they are unknown (`None`), the assigned limits are assumed.
     #[serde(default)]
     pub limits: Option<Vec<Limits>>,
-    /// The volumes that it was last started with.
+    /// The volumes that the pod was last started with.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// The leases that it was last started under.
+    /// The volume leases that the pod was last started under.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub leases: BTreeSet<String>,
 }
 
 impl PodRecord {
-    /// How often it was started again by itself since somebody asked for it.
+    /// Returns the number of automatic restarts since the last start that a user requested.
     pub const fn restarts(&self) -> u32 {
         self.starts.saturating_sub(self.asked_at).saturating_sub(1)
     }
 
-    /// Of a pod nothing has been done about yet.
+    /// Creates the record of a pod that has never been started.
     pub const fn new(display: String, kind: ContainerKind) -> Self {
         let grace = default_grace();
         Self {
@@ -149,14 +146,13 @@ impl PodRecord {
     }
 }
 
-/// Why a pod failed for good.
+/// Describes why a pod failed permanently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// A sentence.
     pub message: String,
-    /// Last lines of its output.
+    /// The last lines of the container's output.
     pub last_lines: Vec<String>,
-    /// As a shell says it, when its program could not be started.
+    /// The shell-style exit code (126 or 127) if the program could not be started.
     #[serde(default)]
     pub exit_code: Option<i32>,
 }
@@ -167,14 +163,14 @@ struct Versioned<T> {
     content: T,
 }
 
-/// The ledger's directory. Writing is blocking work.
+/// A handle to the ledger's directory. Its methods block.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     directory: PathBuf,
 }
 
 impl Ledger {
-    /// Opens the ledger, making its directories.
+    /// Opens the ledger, creating its directories if needed.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, LedgerError> {
         let ledger = Self { directory: directory.into() };
         let pods = ledger.pods_dir();
@@ -184,7 +180,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Removes what an agent was writing when it died. What cannot be removed is in nobody's way.
+    /// Removes temporary files left by an agent that died while writing. Errors are ignored, because the files are harmless.
     fn remove_temp_files(&self) {
         let entries = [self.directory.clone(), self.pods_dir()].into_iter().filter_map(|directory| fs::read_dir(directory).ok());
         for path in entries.flatten().flatten().map(|entry| entry.path()) {
@@ -194,12 +190,13 @@ impl Ledger {
         }
     }
 
-    /// The last assignment. A file that cannot be read, as a power cut leaves it, counts as none.
+    /// Reads the last assignment. A corrupt file, as a power cut can leave it, counts as no assignment.
     pub fn assignment(&self) -> Result<Option<Assignment>, LedgerError> {
         load(&self.assignment_path())
     }
 
-    /// Flushes the assignment to the disk if it names new WireGuard keys: without them a power cut would part this server from the others.
+    /// Flushes the assignment to disk if it names new WireGuard keys. Losing them in a power cut would cut this server off from
+    /// the others.
     pub fn flush_keys(&self, written: &Assignment) -> Result<(), LedgerError> {
         if written.network.mesh.successors.is_empty() {
             return Ok(());
@@ -214,7 +211,7 @@ impl Ledger {
         flush(self.assignment_path()).and_then(|()| flush(self.directory.clone()))
     }
 
-    /// Everything remembered of pods.
+    /// Reads the records of all pods.
     pub fn records(&self) -> Result<BTreeMap<InstanceId, PodRecord>, LedgerError> {
         let mut records = BTreeMap::new();
         let directory = self.pods_dir();
@@ -230,22 +227,20 @@ impl Ledger {
         Ok(records)
     }
 
-    /// Writes the assignment down.
     pub fn write_assignment(&self, assignment: &Assignment) -> Result<(), LedgerError> {
         store(&self.assignment_path(), assignment)
     }
 
-    /// Remembers a pod.
     pub fn write_record(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
         store(&self.record_path(id), record)
     }
 
-    /// Forgets a pod.
+    /// Deletes a pod's record, if it exists.
     pub fn remove_record(&self, id: InstanceId) -> Result<(), LedgerError> {
         remove(self.record_path(id))
     }
 
-    /// Forgets the assignment: this server is no longer told anything.
+    /// Deletes the stored assignment, if it exists.
     pub fn remove_assignment(&self) -> Result<(), LedgerError> {
         remove(self.assignment_path())
     }
@@ -263,7 +258,7 @@ impl Ledger {
     }
 }
 
-/// May `offered` take the place of what is held? `Ok(false)`: it is the same. Pure.
+/// Checks whether `offered` may replace the current assignment `held`. Returns `Ok(false)` if they are identical.
 pub fn admit(own: &Name, held: Option<&Arc<Assignment>>, offered: &Assignment) -> Result<bool, AssignmentRejected> {
     if offered.server != *own {
         return Err(AssignmentRejected::WrongServer { offered: offered.server.clone(), own: own.clone() });
@@ -317,7 +312,7 @@ fn store<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
     })
 }
 
-/// Writes to the blocks that a file has already.
+/// Overwrites a file using the blocks that it already has, and deletes it if that fails.
 fn write_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let written = file.write_all(bytes).and_then(|()| file.set_len(bytes.len() as u64));
@@ -374,7 +369,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(directory.path()).unwrap();
         ledger.write_assignment(&testing::assignment(4)).unwrap();
-        // A directory in the way stands for a disk without room for another file.
+        // A directory at the temporary file's path simulates a disk with no space for another file.
         let beside = ledger.assignment_path().with_extension(TEMP_EXTENSION);
         fs::create_dir(&beside).unwrap();
         ledger.write_assignment(&testing::assignment(5)).unwrap();

@@ -1,4 +1,4 @@
-//! Opens the ledger in `compat/format-1.tar.zst`.
+//! Tests that the released ledger format in `compat/format-1.tar.zst` can still be read.
 
 use super::Ledger;
 use serde_json::Value;

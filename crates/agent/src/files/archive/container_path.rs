@@ -1,4 +1,4 @@
-//! Where the files are that `cp` means.
+//! Locates the files that a `cp` request refers to, including those in volumes.
 
 use super::{Root, Source, mounts::Mounts, unpack::unpack_with};
 use api::{Result, stream::ArchiveQuery};
@@ -7,27 +7,27 @@ use driver::runtime::MountRun;
 use serde::{Deserialize, Serialize};
 use std::{io::Read, path::PathBuf};
 
-/// A path in a container. Making one touches none of the container's volumes.
+/// A path in a container, with what is needed to resolve it. Creating this value does not access the container's volumes.
 #[derive(Serialize, Deserialize)]
 pub struct ContainerPath {
-    /// The container's root, as the server sees it.
+    /// The host path of the container's root directory.
     pub directory: PathBuf,
-    /// Who root inside is on the server.
+    /// The host id of the container's root user.
     pub first: u32,
-    /// What would be mounted in that root if the container ran.
+    /// The mounts that the container would have if it were running.
     pub mounts: Vec<MountRun>,
     pub query: ArchiveQuery,
 }
 
 impl ContainerPath {
-    /// Finds what is to be packed, with the volumes below it.
+    /// Locates the file or directory to pack, including the volumes mounted below it.
     pub fn source(&self) -> Result<Source> {
         let (own, asked) = (self.root()?, &self.query.path);
         let mounts = Mounts::new(&own, &self.mounts);
         let find =
             |root: &Root, path: &str| if self.query.follow { Source::follow(root, path) } else { Source::find(root, path) };
         let mut source = match find_in_mount(&mounts, asked) {
-            // Owners there are shifted, if at all, by the mount.
+            // Files in a volume are stored with unshifted owners. Any id mapping is applied by the mount.
             Some((directory, inside)) => find(&Root::open(&directory)?, &inside)?,
             None => find(&own, asked)?,
         }
@@ -45,7 +45,7 @@ impl ContainerPath {
         Ok(source)
     }
 
-    /// Unpacks an archive there. Each entry goes to the volume in which the container will see it.
+    /// Unpacks an archive at this path. Each entry is written to the volume in which the container will see it.
     pub fn unpack(&self, archive: impl Read) -> Result<()> {
         unpack_with(&self.root()?, &self.mounts, &self.query.path, archive)
     }
@@ -55,10 +55,10 @@ impl ContainerPath {
     }
 }
 
-/// The directory that a path of a container is mounted from, and the path in there.
+/// If `path` is inside a mounted directory, returns that mount's source and the path inside it.
 fn find_in_mount(mounts: &Mounts<'_>, path: &str) -> Option<(PathBuf, String)> {
     let (mount, inside) = mounts.find(&relative(path)).filter(|(mount, _)| mount.source.is_dir())?;
-    // What a slash behind a link means is to stay.
+    // Keep a trailing slash, which means that a symbolic link is followed.
     let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
     Some((mount.source.clone(), format!("/{}{end}", inside.display())))
 }

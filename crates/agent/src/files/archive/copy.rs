@@ -11,8 +11,8 @@ use std::{
     path::Path,
 };
 
-/// Gives the existing directory `into` the content, owner and mode of the directory at `path`, with the ids that the container sees.
-/// Mounts, sockets and devices are left out. Returns false if the container has no directory there.
+/// Copies the content, owner and mode of the container's directory at `path` to the existing directory `into`, with the ids that
+/// the container sees. Mounts, sockets and devices are skipped. Returns false if the container has no directory there.
 pub fn copy_directory(root: &Root, path: &str, into: &Path) -> Result<bool> {
     let stat = match root.open_directory(&relative(path)).and_then(|directory| fstat(&directory)) {
         Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(false),

@@ -1,6 +1,6 @@
-//! `cp`: parts of a container's root file system as tar, out and in. Blocking.
+//! Implements `cp`: copies parts of a container's root file system out and in as tar archives. All functions block.
 //!
-//! What is in a container is written by strangers, so no path leads out of its root (`base::root`).
+//! A container's files are untrusted, so every path is resolved without leaving the container's root (see `base::root`).
 
 mod container_path;
 mod copy;
@@ -19,47 +19,47 @@ use nix::{errno::Errno, fcntl::OFlag};
 use std::{os::fd::OwnedFd, path::Path, time::Duration};
 use tarball::xattrs::IdMap;
 
-/// Bytes sent together.
+/// The size of one chunk of a streamed archive, in bytes.
 pub const CHUNK_SIZE: usize = 64 * 1024;
-/// A copy ends when it has made no progress for so long.
+/// A copy is aborted after making no progress for this long.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// Users and groups a container with a map of its own has.
+/// The number of user and group ids in a container's user namespace.
 const MAPPED_IDS: u32 = 65_536;
-/// Nobody, as everywhere in Linux.
+/// The conventional Linux id for unmapped users and groups.
 const OVERFLOW_ID: u32 = 65_534;
 
 /// A container's root file system.
 pub struct Root {
     directory: base::rooted_dir::Root,
-    /// Who root inside is here.
+    /// The host id of the container's root user.
     root_id: u32,
 }
 
 impl Root {
-    /// As the host sees it.
+    /// Opens a container's root directory, given its path on the host.
     pub fn open(directory: &Path) -> Result<Self> {
         base::rooted_dir::Root::open(directory)
             .map(|directory| Self { directory, root_id: 0 })
             .map_err(|errno| Error::failed(format!("root file system of the container: {}", errno.desc())))
     }
 
-    /// Root inside is this user here, and all others follow.
+    /// Sets the host id of the container's root user. All other ids are offset by the same amount.
     pub fn with_root_id(self, root_id: u32) -> Self {
         Self { root_id, ..self }
     }
 
-    /// Who a user or group inside is here.
+    /// Maps a container's user or group id to the host's.
     fn host_id(&self, inside: u64) -> u32 {
         let inside = u32::try_from(inside).unwrap_or(0);
         if self.root_id > 0 && inside >= MAPPED_IDS { self.root_id + OVERFLOW_ID } else { self.root_id + inside }
     }
 
-    /// Whose files are in it, when that is a matter of its own.
+    /// Returns the container's id mapping, or `None` if it has no user namespace.
     fn ids(&self) -> Option<IdMap> {
         (self.root_id > 0).then_some(IdMap { first: self.root_id, count: MAPPED_IDS })
     }
 
-    /// A directory in it.
+    /// Opens a directory inside the root.
     fn open_directory(&self, path: &Path) -> nix::Result<OwnedFd> {
         self.directory.open_in(path, OFlag::O_PATH | OFlag::O_DIRECTORY)
     }

@@ -1,4 +1,5 @@
-//! The mounts of a container that does not run. Nothing is mounted in its root then, so `cp` follows the mounts itself.
+//! Resolves paths through the mounts of a stopped container. Nothing is mounted in its root, so `cp` has to follow the mounts
+//! itself.
 
 use super::Root;
 use base::rooted_dir::relative;
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// A container's root with its mounts.
 pub struct Mounts<'a> {
     root: &'a Root,
-    /// Each mount with the place in the root that its target leads to.
+    /// Each mount, with its target path after resolving symbolic links in the root.
     all: Vec<(PathBuf, &'a MountRun)>,
 }
 
@@ -17,7 +18,8 @@ impl<'a> Mounts<'a> {
         Self { root, all: mounts.iter().map(|mount| (resolve_links(root, &relative(&mount.target)), mount)).collect() }
     }
 
-    /// The innermost mount that a path is in, and the path in its source. The root's symbolic links are followed up to the mount.
+    /// Returns the innermost mount that contains `path`, and the corresponding path inside the mount's source. Symbolic links in
+    /// the root are followed up to the mount point.
     pub fn find(&self, path: &Path) -> Option<(&'a MountRun, PathBuf)> {
         let above: Vec<&Path> = path.ancestors().take_while(|_| !self.all.is_empty()).collect();
         let real = above.into_iter().rev().map(|ancestor| (ancestor, resolve_links(self.root, ancestor))).find_map(
@@ -32,7 +34,7 @@ impl<'a> Mounts<'a> {
         Some((mount, mount.subpath.iter().flatten().chain(inside).collect()))
     }
 
-    /// The mounted directories below a path, each with its place relative to that path.
+    /// Returns the directories that are mounted below `path`, each with its mount point relative to `path`.
     pub fn below(&self, path: &Path) -> Vec<(PathBuf, &'a MountRun)> {
         let real = resolve_links(self.root, path);
         let below = self.all.iter().filter_map(|(target, mount)| Some((target.strip_prefix(&real).ok()?.to_owned(), *mount)));
@@ -40,7 +42,7 @@ impl<'a> Mounts<'a> {
     }
 }
 
-/// A path with the symbolic links of its existing part followed.
+/// Resolves the symbolic links in the part of `path` that exists.
 fn resolve_links(root: &Root, path: &Path) -> PathBuf {
     let follow = |ancestor: &Path| {
         let real = root.directory.resolve(ancestor).ok()?;

@@ -1,4 +1,4 @@
-//! Out: a file or directory of a container as tar.
+//! Packs a container's file or directory into a tar archive.
 
 use super::{Root, path_error};
 use api::error::Result;
@@ -18,18 +18,19 @@ use tarball::{
     xattrs::IdMap,
 };
 
-/// What is to be packed, found.
+/// A file or directory that has been located for packing.
 pub struct Source {
     parent: OwnedFd,
     name: OsString,
     label: PathBuf,
     ids: Option<IdMap>,
-    /// Volumes that are packed in place of what is at their labels.
+    /// Volumes that replace the root file system's content at their archive paths.
     mounts: Vec<Self>,
 }
 
 impl Source {
-    /// Finds what a person means by `path`. A link at its end is taken as a link, unless a slash or `/.` follows.
+    /// Locates `path` in the container. A symbolic link at the end of the path is not followed, unless the path ends with `/` or
+    /// `/.`.
     pub fn find(root: &Root, path: &str) -> Result<Self> {
         let follows_link = path.ends_with('/') || path.ends_with("/.");
         let path = relative(path);
@@ -47,7 +48,7 @@ impl Source {
         Ok(Self { parent, name: name.to_owned(), label, ids: root.ids(), mounts: Vec::new() })
     }
 
-    /// The same where a link at its end leads, under the name that was asked for.
+    /// Like [`Source::find`], but follows a symbolic link at the end of the path. The archive entry keeps the requested name.
     pub fn follow(root: &Root, path: &str) -> Result<Self> {
         let asked = relative(path);
         let real = root.directory.resolve(&asked).map_err(|errno| path_error(&asked, errno))?;
@@ -55,25 +56,25 @@ impl Source {
         Self::find(root, &format!("/{real}")).map(|source| source.with_name(path))
     }
 
-    /// Whether it is a directory, and no link to one.
+    /// Returns whether the source is a directory. A symbolic link to a directory does not count.
     pub fn is_directory(&self) -> bool {
         let stat = fstatat(&self.parent, self.name.as_os_str(), AtFlags::AT_SYMLINK_NOFOLLOW);
         stat.is_ok_and(|stat| stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFDIR.bits())
     }
 
-    /// Packs `volume` in place of what is at `place` below it.
+    /// Packs `volume` instead of the source's own content at the relative path `place`.
     pub fn mount(&mut self, place: &Path, volume: Self) {
         self.mounts.push(Self { label: self.label.join(place), ..volume });
     }
 
-    /// The same under the name that somebody else knows it by.
+    /// Names the source in the archive after the last component of `path`.
     pub fn with_name(self, path: &str) -> Self {
         Self { label: relative(path).file_name().map(PathBuf::from).unwrap_or_default(), ..self }
     }
 }
 
-/// Writes it as tar; entries begin with its own name. The whole root begins with `./`.
-/// Of what is mounted somewhere in it, only the place is written when the container's `own` files are asked for.
+/// Writes the source as a tar archive. Entry names start with the source's name, or with `./` for the whole root. If `own` is
+/// set, only the container's own files are written, and mounts appear as empty mount points.
 pub fn pack(source: &Source, own: bool, mut out: impl Write) -> io::Result<()> {
     for part in std::iter::once(source).chain(&source.mounts) {
         let is_hidden = |label: &Path| label != part.label && source.mounts.iter().any(|mount| mount.label == relative(label));

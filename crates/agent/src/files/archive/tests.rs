@@ -1,4 +1,4 @@
-//! Out and in again, and what must not get out.
+//! Tests for packing and unpacking, including that no path escapes the container's root.
 
 use super::*;
 use std::{
@@ -34,7 +34,7 @@ impl Fixture {
     }
 }
 
-/// An archive of one entry. The name is written raw: the library would refuse to climb.
+/// Builds an archive with one entry. The name is written as raw bytes, because the `tar` crate rejects `..` in names.
 fn single_entry_archive(name: &str, kind: EntryType, content: &str) -> Vec<u8> {
     let mut header = Header::new_gnu();
     header.as_mut_bytes()[..name.len()].copy_from_slice(name.as_bytes());
@@ -101,12 +101,12 @@ fn symlinks_are_resolved_inside_the_root() {
     let here = Fixture::new();
     symlink(here.path("secret"), here.path("root/leak")).unwrap();
     symlink("../../..", here.path("root/etc/up")).unwrap();
-    // The link itself is packed, never what the host has at its end.
+    // The link itself is packed, never the host file that it points to.
     let packed = here.pack("/leak").unwrap();
     assert!(!String::from_utf8_lossy(&packed).contains("host\0"));
     let error = here.pack(&format!("/etc/up{}", here.path("secret").display())).unwrap_err();
     assert_eq!(error.kind, api::Kind::NotFound);
-    // And what is written through it lands inside.
+    // Files written through the link end up inside the root.
     here.unpack("/etc/up", &single_entry_archive("planted", EntryType::Regular, "x")).unwrap();
     assert!(here.path("root/planted").exists() && !here.path("planted").exists());
 }
@@ -167,6 +167,6 @@ fn owners_are_mapped_in_a_user_namespace() {
     pack(&Source::find(&mapped(), "/etc/new").unwrap(), false, &mut out).unwrap();
     let mut archive = tar::Archive::new(&out[..]);
     assert!(archive.entries().unwrap().all(|entry| entry.unwrap().header().uid().unwrap() == 0));
-    // What belongs to nobody inside is nobody's.
+    // An id outside the mapped range maps to the overflow id.
     assert_eq!(mapped().host_id(70_000), 100_000 + OVERFLOW_ID);
 }

@@ -1,4 +1,4 @@
-//! In: a tar into a directory of a container.
+//! Unpacks a tar archive into a directory of a container.
 
 use super::{Root, mounts::Mounts, path_error};
 use api::error::{Error, Result};
@@ -13,13 +13,13 @@ use std::{
 };
 use tarball::unpack::{Destination, UnpackError};
 
-/// Puts every entry below the directory `path`, which must exist. An entry that would lead out is refused, and so is a
-/// device. What was complete before an error stays.
+/// Unpacks every entry below the existing directory `path`. Devices and entries that would escape the directory are rejected.
+/// Entries that were completed before an error are kept.
 pub fn unpack(root: &Root, path: &str, archive: impl Read) -> Result<()> {
     unpack_with(root, &[], path, archive)
 }
 
-/// The same for a container that does not run, and that has these mounts when it does.
+/// Like [`unpack`], for a stopped container that has the given mounts when it runs.
 pub(super) fn unpack_with(root: &Root, mounts: &[MountRun], path: &str, archive: impl Read) -> Result<()> {
     let base = relative(path);
     let below = UnpackTarget {
@@ -46,12 +46,12 @@ pub(super) fn unpack_with(root: &Root, mounts: &[MountRun], path: &str, archive:
     })
 }
 
-/// A directory of a container.
+/// The container directory that an archive is unpacked into.
 struct UnpackTarget<'a> {
     root: &'a Root,
     base: &'a PathBuf,
     mounts: Mounts<'a>,
-    /// The current entry goes into a mount, where owners are not shifted.
+    /// Whether the current entry goes into a mount, where owners are not shifted.
     is_mounted: Cell<bool>,
     /// The first entry that was left out because a mount would hide it.
     hidden: OnceCell<PathBuf>,

@@ -1,6 +1,8 @@
-//! `cp` for a pod with shared volumes runs in a process of its own. It is killed when its client leaves, also while a share hangs.
+//! Runs `cp` in a separate process for pods with shared volumes. The process is killed when the client disconnects, even if a
+//! share hangs.
 //!
-//! The worker reads its task as a line of JSON, and answers with one. An archive follows the task or the answer.
+//! The worker reads its task as one line of JSON and replies with one line of JSON. The archive follows the task (when unpacking)
+//! or the reply (when packing).
 
 use super::{CHUNK_SIZE, ContainerPath, STALL_TIMEOUT};
 use api::{Error, Result};
@@ -18,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-/// The first argument that makes the binary this worker.
+/// The hidden subcommand that runs the `roost` binary as this worker.
 pub const SUBCOMMAND: &str = "cp-worker";
 
 #[derive(Serialize, Deserialize)]
@@ -27,7 +29,7 @@ enum Task {
     Unpack(ContainerPath),
 }
 
-/// The worker's side.
+/// The entry point of the worker process.
 pub fn main() -> Result<()> {
     let work = || {
         nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
@@ -62,12 +64,12 @@ pub(crate) async fn pack(path: ContainerPath) -> Result<impl Stream<Item = io::R
     Ok(stream::try_unfold(worker, |mut worker| async move { Ok(worker.read_chunk().await?.map(|piece| (piece, worker))) }))
 }
 
-/// Unpacks a body. If that is torn, the worker is killed before it can take it for whole.
+/// Unpacks a request body. If the body is cut off, the worker is killed before it can treat the archive as complete.
 pub(crate) async fn unpack(path: ContainerPath, body: Body) -> Result<()> {
     let (mut worker, mut pieces) = (Worker::start(&Task::Unpack(path)).await.map_err(interrupted)?, body.into_data_stream());
     while let Some(piece) = timeout(STALL_TIMEOUT, pieces.next()).await.map_err(interrupted)? {
         match worker.send(&piece.map_err(interrupted)?).await {
-            // It has ended, and its answer says why.
+            // The worker has exited, and its reply has the reason.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
             sent => sent.map_err(interrupted)?,
         }

@@ -1,5 +1,5 @@
-//! Content by digest, and content on its way in: what other servers and the registry ask for. Answers and refusals are those of
-//! the OCI distribution specification, so that the registry hands them on as they are.
+//! The API handlers for blobs, uploads and manifests, used by other servers and by the cluster's registry. Responses and errors
+//! follow the OCI distribution specification, so that the registry can forward them unchanged.
 
 use crate::{
     engine::context::AgentContext,
@@ -29,9 +29,9 @@ use std::{
 use tokio::io::AsyncReadExt as _;
 use wire::server::RegistryError;
 
-/// Names an upload (distribution project's registry; the specification has it in `Location` only).
+/// The header that carries an upload's id, as in the Docker registry. The OCI specification has the id only in `Location`.
 const UPLOAD_ID_HEADER: HeaderName = HeaderName::from_static("docker-upload-uuid");
-/// Pieces of a blob that are read and sent.
+/// The size in bytes of the chunks in which a blob is read and sent.
 const CHUNK_SIZE: usize = 256 << 10;
 
 type RegistryResult<T> = Result<T, RegistryError>;
@@ -40,7 +40,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, OciError> 
     Scope::blocking(work).await.unwrap_or_else(|crashed| Err(OciError::new(Code::Unknown, crashed)))
 }
 
-/// `GET /v1/blobs/{digest}`, whole or one range of it. `HEAD` keeps it here for a while.
+/// Handles `GET /v1/blobs/{digest}`: returns the whole blob or one byte range. A `HEAD` request also protects the blob from
+/// pruning for a while.
 pub async fn blob(
     State(ctx): AppState,
     method: Method,
@@ -77,7 +78,8 @@ pub async fn blob(
     Ok(answer)
 }
 
-/// A `Range` header (RFC 9110, section 14.2) as a half-open range. None: to be passed over. `Some(None)`: cannot be satisfied.
+/// Parses a `Range` header (RFC 9110, section 14.2) into a half-open range. Returns `None` if the header must be ignored, and
+/// `Some(None)` if the range cannot be satisfied.
 fn parse_range(text: &str, length: u64) -> Option<Option<(u64, u64)>> {
     let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
     if first.is_empty() {
@@ -92,7 +94,7 @@ fn parse_range(text: &str, length: u64) -> Option<Option<(u64, u64)>> {
     Some((first < length).then_some((first, end)))
 }
 
-/// `DELETE /v1/blobs/{digest}`
+/// Handles `DELETE /v1/blobs/{digest}`.
 pub async fn discard(State(ctx): AppState, Path(digest): Path<String>) -> RegistryResult<StatusCode> {
     let done = blocking(move || {
         let unknown = || OciError::new(Code::BlobUnknown, format!("there is no blob {digest}"));
@@ -103,27 +105,29 @@ pub async fn discard(State(ctx): AppState, Path(digest): Path<String>) -> Regist
     Ok(StatusCode::ACCEPTED)
 }
 
-/// `POST /v1/uploads`
+/// Handles `POST /v1/uploads`: starts an upload.
 pub async fn start_upload(State(ctx): AppState) -> RegistryResult<Response> {
     let upload = blocking(move || ctx.drivers.content.begin()).await?;
     Ok(progress_response(StatusCode::ACCEPTED, &upload, 0))
 }
 
-/// `GET /v1/uploads/{upload}`
+/// Handles `GET /v1/uploads/{upload}`: reports how many bytes have been received.
 pub async fn upload_status(State(ctx): AppState, Path(upload): Path<String>) -> RegistryResult<Response> {
     let asked = upload.clone();
     let received = blocking(move || ctx.drivers.content.received(&asked)).await?;
     Ok(progress_response(StatusCode::NO_CONTENT, &upload, received))
 }
 
-/// How far an upload is: the last byte that is here, and 0 as well when there is none.
+/// Builds the response that reports an upload's progress. Its `Range` ends at the last byte received, or at 0 if the upload is
+/// empty.
 fn progress_response(status: StatusCode, upload: &str, received: u64) -> Response {
     let range = format!("0-{}", received.saturating_sub(1));
     (status, [(header::RANGE, range), (UPLOAD_ID_HEADER, upload.to_owned()), (header::CONTENT_LENGTH, "0".to_owned())])
         .into_response()
 }
 
-/// Where a piece says it begins; it must have the length it says as well.
+/// Returns the chunk's start offset from `Content-Range`, if that header is present. Fails if the range disagrees with
+/// `Content-Length`.
 fn chunk_offset(headers: &HeaderMap) -> Result<Option<u64>, OciError> {
     let Some(range) = headers.get(header::CONTENT_RANGE) else { return Ok(None) };
     let bad = || OciError::new(Code::BlobUploadInvalid, "the Content-Range is not <first byte>-<last byte>");
@@ -138,7 +142,7 @@ fn chunk_offset(headers: &HeaderMap) -> Result<Option<u64>, OciError> {
     }
 }
 
-/// The upload that a piece is for, and the piece's place among those that come.
+/// Extracts the upload id from the path, and waits for a permit to receive a chunk.
 pub struct UploadChunk(String, StreamPermit);
 
 impl FromRequestParts<Arc<AgentContext>> for UploadChunk {
@@ -153,7 +157,7 @@ impl FromRequestParts<Arc<AgentContext>> for UploadChunk {
     }
 }
 
-/// `PATCH /v1/uploads/{upload}`
+/// Handles `PATCH /v1/uploads/{upload}`: appends a chunk.
 pub async fn append(
     State(ctx): AppState,
     UploadChunk(upload, _turn): UploadChunk,
@@ -166,14 +170,14 @@ pub async fn append(
     Ok(progress_response(StatusCode::ACCEPTED, &upload, received))
 }
 
-/// Which digest an upload must have.
+/// The query that finishes an upload. It has the digest that the content must match.
 #[derive(Deserialize)]
 pub struct FinishQuery {
     #[serde(default)]
     digest: String,
 }
 
-/// `PUT /v1/uploads/{upload}?digest=`, with a last piece or without
+/// Handles `PUT /v1/uploads/{upload}?digest=`: finishes an upload. The body may hold a last chunk.
 pub async fn finish(
     State(ctx): AppState,
     UploadChunk(upload, _turn): UploadChunk,
@@ -191,13 +195,14 @@ pub async fn finish(
     Ok(StatusCode::CREATED)
 }
 
-/// `DELETE /v1/uploads/{upload}`
+/// Handles `DELETE /v1/uploads/{upload}`: cancels an upload.
 pub async fn cancel(State(ctx): AppState, Path(upload): Path<String>) -> RegistryResult<StatusCode> {
     blocking(move || ctx.drivers.content.cancel(&upload)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /v1/manifests`: kept as it came. An image is unpacked at once, so that its first container need not wait.
+/// Handles `POST /v1/manifests`: stores a manifest byte for byte. A runnable image is unpacked immediately in the background, so
+/// that its first container need not wait.
 pub async fn put_manifest(State(ctx): AppState, headers: HeaderMap, body: Body) -> RegistryResult<Json<HeldManifest>> {
     let large = |_| OciError::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
     let bytes = to_bytes(body, MANIFEST_MAX).await.map_err(large)?;
@@ -211,7 +216,7 @@ pub async fn put_manifest(State(ctx): AppState, headers: HeaderMap, body: Body) 
     Ok(Json(held))
 }
 
-/// All of it is here: there is nobody else to ask.
+/// A blob source that always fails. It is used for pushed images, whose blobs are all on this server already.
 struct LocalOnly;
 
 impl BlobSource for LocalOnly {
@@ -234,7 +239,7 @@ async fn unpack(ctx: Arc<AgentContext>, digest: String) {
             ctx.dirty.wake();
             ctx.wake_all_workers();
         }
-        // Whoever runs it is told so then.
+        // The user sees the error later, when a container is started from the image.
         Err(error) => tracing::warn!(digest, %error, "an image that was pushed cannot be unpacked"),
     }
 }

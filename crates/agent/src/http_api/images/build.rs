@@ -1,4 +1,4 @@
-//! Images built here.
+//! The API handler for building images on this server.
 
 use crate::{
     engine::context::AgentContext,
@@ -10,8 +10,8 @@ use driver::{DriverError, image::BlobSource};
 use std::{io::Read, sync::Arc};
 use wire::server::ApiError;
 
-/// `POST /v1/images:build`; an archive as in `api::build`. The record that is answered has no name of the cluster's: that is given
-/// by who asked.
+/// Handles `POST /v1/images:build`. The body is an archive as described in `api::build`. The returned record has a placeholder
+/// name, and the caller assigns the cluster-wide one.
 pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let (source, shared) = (source(&ctx), Arc::clone(&ctx));
@@ -22,13 +22,13 @@ pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiErro
     })
 }
 
-/// Where images come from that are not here.
+/// Returns the source from which missing base images are fetched.
 fn source(ctx: &AgentContext) -> Arc<dyn BlobSource> {
     let assignment = ctx.lock().assignment.clone();
     assignment.map_or_else(|| Arc::new(NoPeers) as Arc<dyn BlobSource>, |assignment| (ctx.sources)(&assignment))
 }
 
-/// Before the first assignment nobody is known.
+/// A blob source that always fails. It is used before the first assignment, when no other server is known.
 struct NoPeers;
 
 impl BlobSource for NoPeers {

@@ -1,4 +1,4 @@
-//! A container as it stands: an image of it, and what it changed of the one it was made of.
+//! The API handlers that commit a container to an image and list its changed files.
 
 use crate::{
     engine::context::AgentContext,
@@ -22,13 +22,13 @@ use std::{
 };
 use wire::server::{ApiError, Body};
 
-/// `POST …/commit`. The record that is answered bears the digest as its name: the cluster's is given by who asked.
+/// Handles `POST …/commit`. The returned record is named after its digest, and the caller assigns the cluster-wide name.
 pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): Body<CommitOrder>) -> Result<Response, ApiError> {
     let container = crate::http_api::select_container(&ctx, id, order.container.clone())?;
     let (base, source) = base_image(&ctx, id, &container)?;
     let engine = Arc::clone(&ctx);
     images::create_image(ctx, id.to_string(), move |images, progress| {
-        // One that was never started may have its image elsewhere.
+        // A container that has never started may not have its image on this server yet.
         images.ensure(&base, source.as_ref(), progress)?;
         let failed = |error: Error| DriverError::retryable(error.message);
         let commit = || {
@@ -46,10 +46,10 @@ pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): B
     })
 }
 
-/// What Roost writes and mounts in every container.
+/// The paths that Roost writes or mounts in every container.
 const MANAGED_PATHS: [&str; 6] = ["/dev", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/proc", "/sys"];
 
-/// `GET …/diff`
+/// Handles `GET …/diff`: lists the files that a container has changed.
 pub async fn diff(
     State(ctx): AppState,
     Instance(id): Instance,
@@ -61,14 +61,14 @@ pub async fn diff(
     let drivers = ctx.drivers.clone();
     let changes = Scope::blocking(move || match drivers.inspect.writable_layer(id, Some(&container))? {
         Some(upper) => drivers.images.changes(&base, &upper, &ours),
-        // It was never started.
+        // The container has never been started.
         None => Ok(Vec::new()),
     });
     let changes = changes.await.map_err(Error::failed)?;
     Ok(Json(changes.map_err(|error| Error::failed(error.message))?))
 }
 
-/// Where nothing is the container's own doing: what is mounted there is nobody's change.
+/// Returns the paths to exclude from a diff, because they are mount points or are written by Roost.
 fn excluded_paths(ctx: &AgentContext, id: InstanceId, container: &Name) -> Vec<PathBuf> {
     let state = ctx.lock();
     let template = state.desired(id).and_then(|told| told.template.containers.iter().find(|one| one.name == *container).cloned());
@@ -80,7 +80,7 @@ fn excluded_paths(ctx: &AgentContext, id: InstanceId, container: &Name) -> Vec<P
     all.map(|path| Path::new("/").join(relative(&path))).collect()
 }
 
-/// The image a container was made of, and where it comes from if it is not here.
+/// Returns the digest of a container's image, and the source from which to fetch it if it is missing.
 fn base_image(ctx: &AgentContext, id: InstanceId, container: &Name) -> Result<(String, Arc<dyn BlobSource>)> {
     let state = ctx.lock();
     let (told, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(|| exec::instance_not_found(id))?;

@@ -1,4 +1,4 @@
-//! Images that people bring to this server, and that go from it.
+//! The API handlers that import, pull, push, export and remove this server's images.
 
 pub mod blobs;
 pub mod build;
@@ -29,31 +29,33 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, OwnedSemaphorePermit, RwLock, Semaphore, mpsc};
 use wire::server::{self, ApiError, ndjson, ndjson_results, receiver_stream};
 
-/// Lines of progress on their way; more are left out, never the last.
+/// The maximum number of queued progress lines. Further status lines are dropped, but the final result never is.
 const PROGRESS_QUEUE_LEN: usize = 64;
-/// Of waiting that is over sooner nothing is said.
+/// How long a request waits for a permit before the client is notified that it is queued.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_millis(300);
-/// Removing one image waits so long for a moment when none is on its way, since somebody waits for it; the next prune takes what stays.
+/// How long removing one image waits for a moment with no image transfer in progress. It is short because a user is waiting. The
+/// next prune removes whatever is left.
 const DELETE_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
-/// And removing all that nobody needs so long: less than a manager waits for it.
+/// How long a prune waits for a moment with no image transfer in progress. It is shorter than the manager's timeout for the
+/// request.
 const PRUNE_LOCK_TIMEOUT: Duration = Duration::from_secs(20);
-/// And looks so often.
+/// How often a removal retries the lock on the content store.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Name of an archive that comes.
+/// The query that names the image in an uploaded archive.
 #[derive(Deserialize)]
 pub struct ImportQuery {
     name: String,
 }
 
-/// `POST /v1/images:import?name=`
+/// Handles `POST /v1/images:import?name=`: imports an image from an archive.
 pub async fn import(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, body: Body) -> Result<Response, ApiError> {
     let name = normalise(&asked.name)?;
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     create_image(ctx, name, move |images, progress| images.import(&mut archive, &asked.name, progress))
 }
 
-/// `POST /v1/images:load?name=`: every image of an archive; one that has no name gets this
+/// Handles `POST /v1/images:load?name=`: loads every image in an archive. An unnamed image gets `name`.
 pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);
     let own = Arc::clone(&ctx);
@@ -65,7 +67,7 @@ pub async fn load(State(ctx): AppState, ApiQuery(asked): ApiQuery<ImportQuery>, 
     })
 }
 
-/// `POST /v1/images:pull`
+/// Handles `POST /v1/images:pull`: pulls an image from a registry.
 pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Response, ApiError> {
     let name = normalise(&asked.image)?;
     let own = Arc::clone(&ctx);
@@ -78,28 +80,28 @@ pub async fn pull(State(ctx): AppState, server::Body(asked): server::Body<PullRe
     })
 }
 
-/// `POST /v1/images:tags`
+/// Handles `POST /v1/images:tags`: lists a repository's tags.
 pub async fn tags(State(ctx): AppState, server::Body(asked): server::Body<PullRequest>) -> Result<Json<Vec<String>>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let tags = Scope::blocking(move || content.tags(&asked)).await.map_err(Error::failed)?;
     tags.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
 }
 
-/// `POST /v1/images:check`
+/// Handles `POST /v1/images:check`: returns a tag's digest in the registry if it differs from the known one.
 pub async fn check(State(ctx): AppState, server::Body(asked): server::Body<TagCheck>) -> Result<Json<Option<String>>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let digest = Scope::blocking(move || content.changed(&asked.pull, &asked.known)).await.map_err(Error::failed)?;
     digest.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
 }
 
-/// `POST /v1/images:bootstrap`
+/// Handles `POST /v1/images:bootstrap`: creates an image of a Linux distribution.
 pub async fn bootstrap(State(ctx): AppState, server::Body(asked): server::Body<BootstrapRequest>) -> Result<Response, ApiError> {
     let name = asked.name.clone().unwrap_or_else(|| format!("{}/{}", asked.distribution, asked.release));
     let name = normalise(&name)?;
     create_image(ctx, name, move |images, progress| images.bootstrap(&asked, progress))
 }
 
-/// `POST /v1/images:push`; the image by its digest
+/// Handles `POST /v1/images:push`: pushes an image, identified by its digest, to a registry.
 pub async fn push(State(ctx): AppState, server::Body(asked): server::Body<PushRequest>) -> Result<Response, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let pushed = move |progress: Progress<'_>| {
@@ -109,24 +111,24 @@ pub async fn push(State(ctx): AppState, server::Body(asked): server::Body<PushRe
     stream_task(&ctx, pushed)
 }
 
-/// `POST /v1/images:login`: whether a registry takes it, asked from where images are pulled
+/// Handles `POST /v1/images:login`: verifies registry credentials from the server that pulls the images.
 pub async fn login(State(ctx): AppState, server::Body(asked): server::Body<LoginRequest>) -> Result<Json<()>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let told = Scope::blocking(move || content.login(&asked)).await.map_err(Error::failed)?;
     told.map(Json).map_err(|error| Error::failed(error.message).into())
 }
 
-/// `POST /v1/images/{digest}/fetch`: a copy, for safety, from a server that has it
+/// Handles `POST /v1/images/{digest}/fetch`: fetches a redundant copy of an image from a server that has it.
 pub async fn fetch(State(ctx): AppState, Path(digest): Path<String>) -> Result<Response, ApiError> {
     let assignment = ctx.lock().assignment.clone();
     let assignment = assignment.ok_or_else(|| Error::conflict("this server has not been told yet which others there are"))?;
     let source = ctx.copies.source((ctx.sources)(&assignment));
     let fetched = image_task(&ctx, digest.clone(), move |images, progress| images.ensure(&digest, &source, progress));
-    // Nobody asked for it, so it takes the place of nothing that somebody asks for.
+    // Background copies have their own semaphore, so that they never use a permit that a user's request needs.
     stream_cancellable_task(&ctx, &ctx.copy_tasks, |progress, _| fetched(progress))
 }
 
-/// How an image leaves.
+/// The query that sets the name and archive format of an exported image.
 #[derive(Deserialize)]
 pub struct ExportQuery {
     name: String,
@@ -134,7 +136,7 @@ pub struct ExportQuery {
     format: ArchiveFormat,
 }
 
-/// `GET /v1/images/{digest}/export?name=&format=`
+/// Handles `GET /v1/images/{digest}/export?name=&format=`: returns an image as an archive.
 pub async fn export(
     State(ctx): AppState,
     Path(digest): Path<String>,
@@ -152,14 +154,14 @@ pub async fn export(
     }))
 }
 
-/// `GET /v1/images/{digest}/history`
+/// Handles `GET /v1/images/{digest}/history`.
 pub async fn history(State(ctx): AppState, Path(digest): Path<String>) -> Result<Json<Vec<HistoryEntry>>, ApiError> {
     let content = Arc::clone(&ctx.drivers.content);
     let told = Scope::blocking(move || content.history(&digest)).await.map_err(Error::failed)?;
     Ok(Json(told.map_err(|error| Error::failed(error.message))?))
 }
 
-/// Does it on a thread, with progress; the last line is the record or the error.
+/// Runs `make` on a blocking thread and streams its progress. The last line is the new image's record or the error.
 pub fn create_image<F>(ctx: Arc<AgentContext>, name: String, make: F) -> Result<Response, ApiError>
 where
     F: FnOnce(&dyn Images, Progress<'_>) -> driver::Result<LocalImage> + Send + 'static,
@@ -182,7 +184,7 @@ where
     }
 }
 
-/// Does something with images on a thread, with progress; the last line is its end.
+/// Runs an image task on a blocking thread and streams its progress. The last line is the task's result.
 fn stream_task<F>(ctx: &Arc<AgentContext>, work: F) -> Result<Response, ApiError>
 where
     F: FnOnce(Progress<'_>) -> Result<ImageProgress> + Send + 'static,
@@ -190,8 +192,10 @@ where
     stream_cancellable_task(ctx, &ctx.image_tasks, |progress, _| work(progress))
 }
 
-/// The same, in one of these places, for work that may ask whether anybody still listens. Steps and what they say are not left out:
-/// who reads slowly makes the work wait. It waits for its turn, and says so.
+/// Runs an image task once `permits` has a free permit, and streams its progress. The client is notified if it has to wait, and
+/// the task can check whether the client has disconnected.
+///
+/// Build steps and their output are never dropped, so a slow client slows the task down.
 pub fn stream_cancellable_task<F>(ctx: &Arc<AgentContext>, permits: &Arc<Semaphore>, work: F) -> Result<Response, ApiError>
 where
     F: FnOnce(Progress<'_>, IsCancelled<'_>) -> Result<ImageProgress> + Send + 'static,
@@ -215,10 +219,10 @@ where
     Ok(ndjson(receiver_stream(receiver)))
 }
 
-/// A place, while no content is being removed.
+/// A permit for an image task, with a read lock that prevents the removal of content.
 type TaskPermit = (OwnedSemaphorePermit, OwnedRwLockReadGuard<()>);
 
-/// Waits for a place, in the order of asking. None when whoever asked is gone.
+/// Waits for a permit, first come, first served. Returns `None` if the client disconnects meanwhile.
 async fn acquire_permit(
     permits: Arc<Semaphore>,
     content: Arc<RwLock<()>>,
@@ -246,7 +250,8 @@ fn with_permit<T>(_turn: TaskPermit, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// An image is here: it is reported from now on, and whoever waits for it goes on.
+/// Registers an image that is now on this server: adds it to the agent's report and wakes the pods that wait for it. Returns its
+/// record.
 pub fn register_image(ctx: &Arc<AgentContext>, name: String, image: LocalImage) -> ImageRecord {
     let record = ImageRecord {
         name,
@@ -264,7 +269,7 @@ pub fn register_image(ctx: &Arc<AgentContext>, name: String, image: LocalImage) 
     record
 }
 
-/// `DELETE /v1/images/{digest}`: refused while an instance here needs it.
+/// Handles `DELETE /v1/images/{digest}`. It fails while an instance on this server needs the image.
 pub async fn delete(State(ctx): AppState, Path(digest): Path<String>) -> Result<Json<()>, ApiError> {
     let alone = lock_content(&ctx, DELETE_LOCK_TIMEOUT).await?;
     require_unused(&ctx, &digest)?;
@@ -281,8 +286,8 @@ pub async fn delete(State(ctx): AppState, Path(digest): Path<String>) -> Result<
     Ok(Json(()))
 }
 
-/// `POST /v1/images:prune`: of all images, only these stay, and those that instances here need. The answer begins when the others
-/// are out of sight; its one line, the bytes that went, comes when they are off the disk.
+/// Handles `POST /v1/images:prune`: removes all images except the listed ones and those that local instances need. The response
+/// starts once the images are no longer listed. Its only line, the number of bytes freed, follows when their files are deleted.
 pub async fn prune(State(ctx): AppState, server::Body(mut keep): server::Body<Vec<String>>) -> Result<Response, ApiError> {
     let alone = lock_content(&ctx, PRUNE_LOCK_TIMEOUT).await?;
     if let Some(assignment) = ctx.lock().assignment.as_ref() {
@@ -302,8 +307,8 @@ async fn delete_files(work: impl FnOnce() -> driver::Result<u64> + Send + 'stati
     Scope::blocking(work).await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))
 }
 
-/// The right to remove content: nothing is on its way. Copies that nobody asked for are given up. Whoever brings something meanwhile
-/// does not wait for this: a gap between such works is waited for.
+/// Takes the exclusive lock that removing content requires, and cancels background copies to get it. The lock is polled instead
+/// of queued for, so that new image tasks do not wait behind the removal.
 async fn lock_content(ctx: &AgentContext, timeout: Duration) -> Result<OwnedRwLockWriteGuard<()>> {
     let gap = async {
         loop {
@@ -318,7 +323,8 @@ async fn lock_content(ctx: &AgentContext, timeout: Duration) -> Result<OwnedRwLo
     tokio::time::timeout(timeout, gap).await.map_err(busy)
 }
 
-/// Takes all but these out of sight. Images may come again when this is done.
+/// Removes all images except `kept` from the store's listing, then releases the lock. The caller deletes their files through the
+/// returned value.
 async fn unlist_images(ctx: &Arc<AgentContext>, kept: Vec<String>, lock: OwnedRwLockWriteGuard<()>) -> Result<PrunedContent> {
     let shared = Arc::clone(ctx);
     let swept = Scope::blocking(move || {

@@ -34,7 +34,7 @@ use wire::{
     server::ApiError,
 };
 
-/// Silence of the manager after which commands stop waiting for it. A manager that is only restarted is back sooner.
+/// How long the manager must be unreachable before commands stop waiting for it. A manager that merely restarts is back sooner.
 const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
 /// The state of the handlers.
@@ -47,7 +47,7 @@ struct LocalState {
 
 type ApiResult<T> = Result<T, ApiError>;
 
-/// The routes of the socket. Every other request gets the error that names the manager.
+/// Builds the local socket's router. Any other request fails with the error that the manager is down.
 pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Router {
     let one = format!("{CONTAINERS}/{{target}}");
     let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
@@ -81,7 +81,7 @@ impl LocalState {
         error.detail(format!("containers keep running; ls, ps, logs and exec work for those of this server, {own}"))
     }
 
-    /// The error for something that this server does not have. It may exist on another one.
+    /// Returns the error for an object that is not on this server. The object may exist on another server.
     fn not_here(&self, what: &str) -> Error {
         let error = self.manager_down();
         Error { message: format!("{what} is not on this server, and {}", error.message), ..error }
@@ -91,7 +91,8 @@ impl LocalState {
         view::containers(&self.ctx.server, &self.ctx.lock())
     }
 
-    /// The instance that a target means: a container, a job's slot, or a job's only instance here.
+    /// Resolves a target to a local instance. The target is a container, a job's slot, or a job with only one instance on this
+    /// server.
     fn resolve(&self, text: &str) -> Result<(InstanceId, ContainerDetail)> {
         let target: Target = text.parse()?;
         let name = Target { server: None, ..target.clone() }.to_string();
@@ -101,7 +102,7 @@ impl LocalState {
         all.retain(
             |one| if is_named { one.view.name == name } else { one.view.job.as_ref().is_some_and(|job| job.as_str() == name) },
         );
-        // During an upgrade a slot has two instances. The one that serves is meant, and otherwise the newest.
+        // During an upgrade a slot has two instances. Prefer the ready one, and otherwise the newest.
         let is_running =
             |view: &ContainerView| view.wanted == Some(Wanted::Run) && view.state == api::view::InstanceState::Running;
         let is_ready = |view: &ContainerView| is_running(view) && view.health == Some(api::report::Health::Healthy);

@@ -1,6 +1,6 @@
-//! This server's containers in the form of the manager's lists. Pure.
+//! Converts this server's containers to the view types that the manager's API returns. It does no I/O.
 //!
-//! An assignment has no creation times and no revisions, so those fields are empty.
+//! An assignment has no creation times or revisions, so those fields are empty.
 
 use crate::{
     engine::{report, state::State},
@@ -17,7 +17,7 @@ use api::{
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-/// Every assigned instance: containers first, then the instances of jobs by slot.
+/// Returns every assigned instance: standalone containers first, then the instances of jobs by slot.
 pub fn containers(server: &Name, state: &State) -> Vec<ContainerDetail> {
     let Some(assignment) = &state.assignment else { return Vec::new() };
     let detail = |(id, report): (InstanceId, InstanceReport)| {

@@ -1,4 +1,4 @@
-//! Images: in and out, made, copied, and made of pods that run.
+//! Tests of the agent's image API: import, pull, copy, build, commit and removal.
 
 use super::*;
 use api::{
@@ -24,7 +24,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
     let error = api.client.download(&format!("{BLOBS}/sha256:00")).await.err().unwrap();
     assert_eq!(error.kind, Kind::NotFound);
 
-    // The other side of it: this server as the peer of one that lacks the image.
+    // Now test the client side: a server that lacks the image fetches it from this one.
     let options = empty_server_options(&api, api.address, api.address);
     let source = crate::images::peer_blobs::sources(&options, tokio::runtime::Handle::current())(&testing::assignment(1));
     let fetched = base::supervise::Scope::blocking(move || {
@@ -37,7 +37,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
     assert!(error.retryable && error.message.contains("sha256:00 is not here"), "{error}");
 }
 
-/// A server that has nothing, `s9`.
+/// Returns the options of an agent on server `s9`, which has no images.
 fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAddr) -> crate::Options {
     crate::Options {
         server: testing::name("s9"),
@@ -57,7 +57,7 @@ fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAdd
     }
 }
 
-/// Somebody on loopback who gives everybody the same answer, and counts how often.
+/// Starts a server on loopback that returns the same response to every request. Returns its address and a request counter.
 async fn spawn_stub_server(
     api: &ApiFixture,
     name: &str,
@@ -84,7 +84,7 @@ async fn blobs_are_requested_only_from_the_holders_that_the_manager_lists() {
     let at = |number: u8| SocketAddr::from(([127, 0, 0, number], api.address.port()));
     let (manager, managers) = spawn_stub_server(&api, "m", ([127, 0, 0, 1], 0).into(), (StatusCode::OK, r#"["s3", "s1"]"#)).await;
     let (_, strangers) = spawn_stub_server(&api, "s2", at(2), (StatusCode::NOT_FOUND, "")).await;
-    // It had the image a moment ago.
+    // `s3` is listed as a holder, but no longer has the image.
     let (_, formers) = spawn_stub_server(&api, "s3", at(3), (StatusCode::NOT_FOUND, "")).await;
     let mut assignment = testing::assignment(1);
     (assignment.network.number, assignment.network.underlay) = (9, at(9).ip());
@@ -125,7 +125,7 @@ async fn a_fetched_copy_is_reported() {
 async fn image_tasks_queue_for_a_permit_and_copies_do_not_use_one() {
     let api = ApiFixture::new().await;
     api.bed.images.add("sha256:bb", api::image::ImageConfig::default());
-    // Until it is said otherwise, however slow the machine is.
+    // Pulls block until the test clears the fault, however slow the machine is.
     api.bed.images.faults.delay("pull", Duration::from_secs(3600));
     let pull = async || {
         let request = PullRequest::new("127.0.0.1:5000/db:1");
@@ -141,7 +141,7 @@ async fn image_tasks_queue_for_a_permit_and_copies_do_not_use_one() {
     }
     let mut waits = pull().await;
     assert!(matches!(waits.next().await, Some(Ok(ImageProgress::Waiting { .. }))), "told why nothing happens");
-    // Nobody waits for this one any more, and it takes nobody's turn.
+    // A queued request whose client disconnects must not use a permit.
     drop(pull().await);
     let copied = api.client.lines(Method::POST, "/v1/images/sha256:bb/fetch", None, &[]).await.unwrap();
     assert_eq!(final_record(&collect_lines(copied).await).digest, "sha256:bb");
@@ -199,7 +199,7 @@ async fn images_can_be_pulled_while_a_prune_deletes_files() {
     assert!(api.agent.engine.report().images.contains(&new));
 }
 
-/// An archive that asks for a build of this file.
+/// Returns a build request archive whose build file contains `text`.
 fn build_archive(text: String) -> std::io::Cursor<Vec<u8>> {
     let request = api::image::build::BuildRequest { name: "web".to_owned(), text, ..Default::default() };
     std::io::Cursor::new(api::image::build::encode_request_member(&serde_json::to_vec(&request).unwrap()).unwrap())
@@ -311,7 +311,7 @@ async fn the_pod_is_thawed_after_a_failed_commit() {
     assert!(matches!(lines.last(), Some(ImageProgress::Failed { error }) if error.message == "no space left"), "{lines:?}");
     api.agent.wait_for_phase(POD_ID, Phase::Running).await;
     assert_eq!(api.freeze_and_stop_calls().last().unwrap(), &format!("freeze {POD_ID} false"));
-    // One that cannot be held still is not read.
+    // If the pod cannot be frozen, it is not committed.
     api.bed.runtime.faults.fail("freeze", 1, driver::DriverError::retryable("the freezer is stuck"));
     let lines = api.commit(true).await;
     assert!(

@@ -1,4 +1,4 @@
-//! The agent's API, over mTLS on loopback, with fakes behind it.
+//! Tests of the agent's API over mTLS on loopback, backed by fake drivers.
 
 mod images;
 
@@ -43,7 +43,7 @@ fn identity(authority: &Authority, subject: &Subject) -> Identity {
 }
 
 impl ApiFixture {
-    /// With one pod that runs.
+    /// Starts an agent with one running pod and serves its API.
     async fn new() -> Self {
         let bed = TestBed::new();
         let agent = bed.agent().await;
@@ -78,7 +78,8 @@ impl ApiFixture {
         self.client.upgrade(&self.instance_path("attach"), &AttachRequest { whole, container: None }).await
     }
 
-    /// The next to attach gets a console whose other end is given here. The log so far is before it.
+    /// Prepares the console that the next `attach` gets, and returns the shim's end of it. The console's output starts at the
+    /// current end of the log.
     fn console(&self, terminal: bool) -> tokio::net::UnixStream {
         let (ours, stream) = std::os::unix::net::UnixStream::pair().unwrap();
         let log = self.bed.inspect.log_directory(POD_ID).join("main.log");
@@ -116,7 +117,7 @@ fn command(words: &[&str]) -> ExecRequest {
     }
 }
 
-/// Everything a stream says: bytes of output, bytes of errors, how it ended.
+/// Reads a stream to its end. Returns the standard output, the standard error and the exit code.
 async fn read_output(stream: impl tokio::io::AsyncRead + Unpin) -> (String, String, Option<i32>) {
     let (mut out, mut err, mut code) = (Vec::new(), Vec::new(), None);
     let mut frames = FrameReader::new(stream);
@@ -219,7 +220,7 @@ async fn without_a_console_attach_shows_the_log_and_ends_with_the_exit_code() {
         api.log(3);
         tokio::time::sleep(Duration::from_millis(60)).await;
         api.bed.runtime.simulate_exit(POD_ID, Some(7));
-        // As for `run --rm`: it goes with its log as soon as it ended.
+        // As with `run --rm`, the instance and its log are removed as soon as the process exits.
         api.agent.wait_for_phase(POD_ID, Phase::Exited).await;
         api.agent.assign(2, |assignment| assignment.pods.clear()).await;
     };
@@ -252,7 +253,7 @@ async fn attach_sends_the_log_and_then_relays_the_console_in_both_directions() {
             write_frame(&mut writer, kind, bytes).await.unwrap();
             assert_eq!(heard.next().await.unwrap().unwrap(), (kind, bytes.to_vec().into()));
         }
-        // What does not fit never gets there.
+        // A malformed frame is not forwarded to the shim.
         write_frame(&mut writer, FrameKind::Resize, &[1]).await.unwrap();
         write_frame(&mut shim, FrameKind::Stdout, b"prompt> ").await.unwrap();
         let code = [&7_i32.to_be_bytes()[..], b"why"].concat();
@@ -348,7 +349,7 @@ async fn stats_report_the_usage_of_running_instances() {
     let api = ApiFixture::new().await;
     let stats: BTreeMap<InstanceId, InstanceStats> = api.client.get(STATS).await.unwrap();
     assert_eq!((stats[&POD_ID].pids, stats[&POD_ID].received.0, stats[&POD_ID].sent.0), (1, 1_000, 2_000));
-    // What was used before is told to whoever asks for it only.
+    // Past samples are returned only if the request has `since`.
     let mut samples = Samples::default();
     for seconds in [1, 2] {
         let (at, when) = (Timestamp(seconds * 1_000), base::env::timer() + Duration::from_secs(seconds));

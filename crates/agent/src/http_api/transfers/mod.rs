@@ -1,4 +1,5 @@
-//! This server's side of moving or copying a container. The manager decides everything, and may repeat each call.
+//! The API handlers for this server's part in moving or copying a container. The manager makes all decisions and may repeat any
+//! call.
 
 pub mod tree_sync;
 
@@ -16,12 +17,12 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use treesync::Trees;
 use wire::server::{ApiError, Body};
 
-/// How much longer than its grace period a source may take to stop.
+/// How much longer than its grace period the source instance may take to stop.
 const STOP_SLACK: Duration = Duration::from_secs(30);
-/// Time between two looks at it.
+/// How often the source instance is polled while it stops.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// `POST /v1/transfers:send`
+/// Handles `POST /v1/transfers:send`: sends an instance's files and volumes.
 pub async fn send(State(ctx): AppState, parts: Parts, Body(files): Body<InstanceFiles>) -> Result<Response, ApiError> {
     validate_volume_names(&files)?;
     if !ctx.wait_for_instance(files.id, super::ASSIGNMENT_TIMEOUT).await {
@@ -31,7 +32,8 @@ pub async fn send(State(ctx): AppState, parts: Parts, Body(files): Body<Instance
     Ok(tree_sync::send(&ctx.scope.clone(), parts, trees, move || quiesce(&ctx, &files).map_err(io::Error::other)))
 }
 
-/// `POST /v1/transfers:receive`. Writable layers and logs go straight to their place: runtimes ignore them until the instance is made.
+/// Handles `POST /v1/transfers:receive`. Writable layers and logs are written directly to their final paths, because runtimes
+/// ignore them until the instance is created.
 pub async fn receive(State(ctx): AppState, parts: Parts, Body(files): Body<InstanceFiles>) -> Result<Response, ApiError> {
     let staging = reset_staging(&ctx, &files).await?;
     let trees = trees_with_volumes(&ctx, &files, |volume| [staging.data(volume), staging.snapshots(volume)])?;
@@ -42,12 +44,13 @@ pub async fn receive(State(ctx): AppState, parts: Parts, Body(files): Body<Insta
     }))
 }
 
-/// `POST /v1/instances/{id}/prepare`: makes an instance that is not started the owner of the files that arrived for it.
+/// Handles `POST /v1/instances/{id}/prepare`: makes an instance that has not started yet the owner of the files received for it.
 pub async fn prepare(State(ctx): AppState, Instance(id): Instance) -> Result<Json<()>, ApiError> {
     Ok(Json(Scope::blocking(move || crate::files::unstarted_container::ensure_files(&ctx, id)).await.map_err(Error::failed)??))
 }
 
-/// `POST /v1/transfers:keep`: the transfer has succeeded.
+/// Handles `POST /v1/transfers:keep`: completes a successful transfer by adopting the volumes' snapshots and removing the staging
+/// directory.
 pub async fn complete(State(ctx): AppState, Body(files): Body<InstanceFiles>) -> Result<Json<()>, ApiError> {
     validate_volume_names(&files)?;
     let staging = Staging::lock(&ctx.volumes, files.id).await?;
@@ -57,7 +60,7 @@ pub async fn complete(State(ctx): AppState, Body(files): Body<InstanceFiles>) ->
     Ok(Json(staging.remove().map_err(removal_error)?))
 }
 
-/// `POST /v1/transfers:discard`: removes everything that has arrived.
+/// Handles `POST /v1/transfers:discard`: removes everything that the transfer has received.
 pub async fn discard(State(ctx): AppState, Body(files): Body<InstanceFiles>) -> Result<Json<()>, ApiError> {
     let staging = reset_staging(&ctx, &files).await?;
     let runtime = files.containers.first().and_then(|(_, kind)| ctx.runtime(*kind));
@@ -77,7 +80,8 @@ fn validate_volume_names(files: &InstanceFiles) -> Result<()> {
     wrong.map_or(Ok(()), |volume| Err(Error::usage(format!("{volume:?} is not a volume's name"))))
 }
 
-/// Locks the staging directory, and takes back what an earlier session has published, unless another container mounts it by now.
+/// Locks the staging directory, and withdraws the volumes that an earlier session of this transfer published, unless another
+/// container now mounts them.
 async fn reset_staging(ctx: &AgentContext, files: &InstanceFiles) -> Result<Staging> {
     validate_volume_names(files)?;
     let staging = Staging::lock(&ctx.volumes, files.id).await?;
@@ -103,7 +107,7 @@ fn trees_with_volumes(ctx: &AgentContext, files: &InstanceFiles, volume_paths: i
     Ok(trees)
 }
 
-/// The files of an instance without its volumes.
+/// Returns the directory trees of an instance, excluding its volumes.
 pub fn instance_trees(ctx: &AgentContext, files: &InstanceFiles) -> Result<Trees> {
     let mut trees = Trees::new();
     for (container, kind) in &files.containers {
@@ -116,11 +120,12 @@ pub fn instance_trees(ctx: &AgentContext, files: &InstanceFiles) -> Result<Trees
     Ok(trees)
 }
 
-/// Makes sure that the instance writes nothing until the result is dropped.
+/// Ensures that the instance writes nothing until the returned guard is dropped.
 fn quiesce(ctx: &Arc<AgentContext>, files: &InstanceFiles) -> Result<Hold> {
     if files.moves {
         await_stop(ctx, files.id)?;
-        // After a power cut, an older assignment would start it again. A failing disk is no reason to keep the container on it.
+        // Flush the ledger, or after a power cut an older assignment would restart the instance. A failed flush does not abort
+        // the move, because the container should leave a failing disk.
         if let Err(error) = ctx.ledger.flush() {
             tracing::warn!(%error, "the order to stop is not on disk");
         }
@@ -130,7 +135,8 @@ fn quiesce(ctx: &Arc<AgentContext>, files: &InstanceFiles) -> Result<Hold> {
     Ok(hold)
 }
 
-/// Waits until the instance is stopped and stays so. A report cannot prove that: it may be older than the order.
+/// Waits until the instance has stopped and its assignment keeps it stopped. The manager cannot rely on a report for this,
+/// because the report may predate the assignment.
 fn await_stop(ctx: &AgentContext, id: InstanceId) -> Result<()> {
     let began = base::env::instant();
     loop {

@@ -1,4 +1,4 @@
-//! Sessions of [`treesync`] on upgraded connections. Each has a thread, and ends with its connection.
+//! Runs [`treesync`] sessions on upgraded connections. Each session has its own thread and ends with its connection.
 
 use axum::response::Response;
 use base::supervise::Scope;
@@ -13,12 +13,13 @@ use tokio::{
 };
 use treesync::{Receiver, Sender, Trees, frame::Signal};
 
-/// Bytes that are read or written at a time.
+/// The size of the read and write buffers, in bytes.
 const BUFFER_SIZE: usize = 256 << 10;
-/// Longest wait for the other side to take anything. A container may be frozen meanwhile.
+/// How long a write may block because the peer is not reading. The wait is limited because a container may be frozen meanwhile.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Sends rounds when asked. `quiet` stops the writers before the last round; its result is dropped after that round.
+/// Sends one round of changes each time the peer requests one. `quiesce` stops all writers before the last round, and the guard
+/// that it returns is dropped after that round.
 pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiesce: impl FnOnce() -> io::Result<G> + Send + 'static) -> Response {
     session(scope, parts, move |from, to| {
         let mut sender = Sender::new(trees, from)?;
@@ -34,7 +35,7 @@ pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiesce: impl FnOnce()
     })
 }
 
-/// Receives rounds. `complete` runs after the last one, before that is acknowledged.
+/// Receives rounds of changes. `complete` runs after the last round, before that round is acknowledged.
 pub fn receive(
     scope: &Scope,
     parts: Parts,
@@ -51,7 +52,7 @@ pub fn receive(
     })
 }
 
-/// Runs any side of a session. Its error is sent to the other side.
+/// Upgrades the connection and runs `work` on it in a blocking thread. If `work` fails, its error is sent to the peer.
 pub fn session<F>(scope: &Scope, parts: Parts, work: F) -> Response
 where
     F: FnOnce(&mut dyn Read, &mut dyn Write) -> io::Result<()> + Send + 'static,
@@ -77,7 +78,7 @@ where
     response
 }
 
-/// Lets a thread wait for the connection, until the agent stops.
+/// Lets a blocking thread wait for async I/O. The wait is aborted when the agent shuts down.
 #[derive(Clone)]
 struct Waiter {
     runtime: Handle,
@@ -100,7 +101,7 @@ impl Waiter {
 struct BlockingIo<T>(T, Waiter);
 
 impl<T: AsyncRead + Unpin> Read for BlockingIo<T> {
-    /// The other side may hash or flush for a long time. The connection itself notices a dead peer.
+    /// Reads without a timeout, because the peer may hash or flush for a long time. The connection itself detects a dead peer.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.1.wait(Duration::MAX, self.0.read(buffer))
     }

@@ -7,25 +7,25 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// The manager's signs of life. The session and the heartbeat thread record them.
+/// Tracks when the manager was last in contact. The session and the heartbeat thread update it.
 pub struct Contact(Mutex<ContactState>);
 
 struct ContactState {
-    /// The last sign, or the agent's start.
+    /// The time of the last contact, or of the agent's start.
     last: Instant,
     in_session: bool,
-    /// An acknowledgement has arrived at least once. An older manager sends none and a stateless firewall drops them, and then only
-    /// the end of the session shows an outage.
+    /// Whether a heartbeat acknowledgement has ever arrived. An older manager sends none and a stateless firewall drops them. In
+    /// those cases only the end of the session indicates an outage.
     gets_acks: bool,
 }
 
 impl Contact {
-    /// Counts the silence from now.
+    /// Creates a tracker that counts the silence from now.
     pub fn new() -> Self {
         Self(Mutex::new(ContactState { last: base::env::timer(), in_session: false, gets_acks: false }))
     }
 
-    /// Records that a session has begun or an assignment has arrived.
+    /// Records that a session has started or an assignment has arrived.
     pub fn renew(&self) {
         let mut signs = self.lock();
         (signs.last, signs.in_session) = (base::env::timer(), true);
@@ -39,7 +39,7 @@ impl Contact {
         }
     }
 
-    /// Records that a session has ended or could not begin.
+    /// Records that a session has ended or could not be established.
     pub fn session_ended(&self) {
         let mut signs = self.lock();
         if std::mem::take(&mut signs.in_session) && !signs.gets_acks {
@@ -47,7 +47,7 @@ impl Contact {
         }
     }
 
-    /// Time since the last sign of life.
+    /// Returns the time since the last contact with the manager.
     pub fn silence(&self) -> Duration {
         let signs = self.lock();
         if signs.in_session && !signs.gets_acks {

@@ -25,7 +25,8 @@ use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc, time::Duratio
 use tokio::time::sleep;
 use wire::identity::Identity;
 
-/// Silence of the manager after which this server checks its backends itself. One lost acknowledgement stays below it.
+/// How long the manager may be silent before this server checks its backends itself. One lost acknowledgement does not reach
+/// this.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
 /// Time between two decisions during an outage.
 const DECISION_PERIOD: Duration = Duration::from_millis(250);
@@ -33,10 +34,10 @@ const DECISION_PERIOD: Duration = Duration::from_millis(250);
 /// seven seconds to find that a server is lost.
 const HANDOVER_PERIOD: Duration = Duration::from_secs(15);
 
-/// Runs until shutdown.
+/// Waits for manager outages and handles them, until shutdown.
 pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
     loop {
-        // An agent that restarts during an outage goes on with the saved set at once.
+        // An agent that restarts during an outage continues immediately with the saved set of withheld backends.
         if ctx.lock().withheld.is_empty() {
             contact.wait_for_silence(SILENCE_THRESHOLD).await;
         }
@@ -113,7 +114,7 @@ pub fn publish_names(ctx: &AgentContext) {
     }
 }
 
-/// Which instances serve on this server. None before the first assignment.
+/// Returns which instances on this server are ready, or `None` before the first assignment.
 pub fn own_status(state: &State) -> Option<Status> {
     let (now, mut status, mut serving_names) = (base::env::timer(), Status::default(), BTreeSet::new());
     for id in state.assignment.as_ref()?.pods.keys() {
@@ -140,12 +141,12 @@ fn dns_names(told: &Desired<'_>) -> Vec<String> {
     own.into_iter().chain(told.template.naming.aliases.iter().map(ToString::to_string)).collect()
 }
 
-/// The set is saved in the run directory: it outlives the agent, and not a reboot.
+/// Returns the file for the withheld backends. It is in the run directory, so it survives an agent restart but not a reboot.
 fn withheld_file(ctx: &AgentContext) -> PathBuf {
     ctx.projected_dir.with_file_name("withheld.json")
 }
 
-/// The set that the previous agent saved. A missing or damaged file means that nothing is withheld.
+/// Loads the withheld backends that the previous agent saved. A missing or damaged file means that nothing is withheld.
 pub fn load(ctx: &AgentContext) -> Withheld {
     fs::read(withheld_file(ctx)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }

@@ -1,8 +1,8 @@
-//! Asks the other servers about their backends, and records the answers in the agent's state.
+//! Polls the other servers about their backends during a manager outage, and records the replies in the agent's state.
 //!
-//! A server's agent says which of its instances serve. When the agent does not answer, a probe through the container network tells a
-//! dead agent from a dead machine. The agent's port cannot tell that: a NAT router or a firewall refuses connections for a dead machine,
-//! and so does a machine that has rebooted without starting Roost.
+//! Each server's agent reports which of its instances are ready. If an agent does not reply, a probe through the container
+//! network distinguishes a dead agent from a dead machine. The agent's port cannot do that: a NAT router or a firewall refuses
+//! connections on behalf of a dead machine, and so does a machine that has rebooted without starting Roost.
 
 use super::own_status;
 use crate::{
@@ -44,22 +44,22 @@ const STATUS_PERIOD: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two probes of one server, and the longest wait for an answer.
 const PROBE_PERIOD: Duration = Duration::from_millis(750);
-/// This many servers without backends are asked as well. Their answers show that this server's own network works.
+/// How many servers without backends are polled as well. Their replies show that this server's own network works.
 const WITNESSES: usize = 3;
 /// The gateway's port for probes. Roost's rules leave it open to other servers.
 const DNS_PORT: u16 = 53;
-/// An instance's port for probes (RFC 863). It is normally closed, so the kernel answers and the program sees nothing.
+/// The instance port used for probes (RFC 863). It is normally closed, so the kernel replies and the program is not affected.
 const DISCARD_PORT: u16 = 9;
 
 /// The body of a status request.
 #[derive(Serialize, Deserialize)]
 pub struct StatusRequest {
-    /// The caller's own status, if others cannot connect to it and ask.
+    /// The caller's own status, sent if the caller accepts no inbound connections and so cannot be polled.
     #[serde(default)]
     pub own: Option<Status>,
 }
 
-/// Asks until it is dropped.
+/// Polls the other servers until the future is dropped.
 pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &Identity) {
     let watched = servers_to_poll(assignment).into_iter().map(|(peer, backends)| {
         let client =
@@ -90,7 +90,8 @@ fn is_outbound_only(assignment: &Assignment, server: &Name) -> bool {
     assignment.network.mesh.outbound_only.contains(server)
 }
 
-/// Where a server's agent takes connections. One behind NAT or a firewall does so only inside an encrypted first network.
+/// Returns the address at which a server's agent accepts connections. A server behind NAT or a firewall is only reachable if the
+/// default network uses WireGuard.
 fn agent_address(assignment: &Assignment, peer: &Peer) -> Option<IpAddr> {
     if !is_outbound_only(assignment, &peer.name) {
         return Some(peer.underlay);
@@ -98,7 +99,8 @@ fn agent_address(assignment: &Assignment, peer: &Peer) -> Option<IpAddr> {
     (assignment.network.kind == NetworkType::Wireguard).then(|| tunnel_address(peer.number).into())
 }
 
-/// The server's gateway, which its own firewall may close, and one backend each in the first network and in a further one.
+/// Returns the addresses to probe on a server: one backend in the default network, one in an additional network, and the server's
+/// gateway, which its own firewall may block.
 fn probe_targets(assignment: &Assignment, peer: &Peer, backends: &[Ipv4Addr]) -> Vec<SocketAddr> {
     let is_routed_here = |address: &&Ipv4Addr| {
         assignment.networks.values().any(|segment| segment.lan().is_none() && segment.range.contains(*address))

@@ -1,4 +1,5 @@
-//! The session with the manager: says hello, follows assignments, sends reports and heartbeats, and begins again.
+//! The agent's session with the manager. It registers the server, receives assignments, sends reports and heartbeats, and
+//! reconnects after an error.
 
 use crate::{
     Options,
@@ -22,44 +23,44 @@ use wire::{
     heartbeat::{HEADER, Key, Sender},
 };
 
-/// First and longest pause before the manager is tried again.
+/// The initial and maximum delay before reconnecting to the manager.
 const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// A session that lasted this long was a good one.
+/// A session that lasts at least this long resets the reconnect backoff.
 const STABLE_SESSION_TIME: Duration = Duration::from_secs(2);
-/// Changes are gathered for so long before they are reported.
+/// How long changes are batched before a report is sent.
 const REPORT_DEBOUNCE: Duration = Duration::from_millis(3);
-/// A report is sent at least this often, changed or not.
+/// The maximum time between two reports, even if nothing has changed.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
-/// The manager has so long to take a report, or it is taken for gone.
+/// The timeout for a request to the manager. When it expires, the session ends.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The server's own address is looked at this often.
+/// How often the server's own address is checked for a change.
 const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A manager that says for so long that this server is no member means it.
+/// How long the manager must keep rejecting this server before the agent treats it as removed from the cluster.
 const REJECTION_GRACE: Duration = Duration::from_secs(3);
 
-/// Everything a session needs.
+/// The agent's connection to the manager, and the state that outlives reconnects.
 pub struct Session {
-    /// Whom to speak with, as whom.
+    /// The agent's options, including the manager's address and this server's identity.
     pub options: Options,
-    /// What makes it true.
+    /// The engine that applies assignments and produces reports.
     pub engine: Engine,
-    /// Told when there is a session.
+    /// The manager's location, which also records whether a session is currently established.
     pub manager: Arc<ManagerLocation>,
-    /// Records each sign of life of the manager.
+    /// Records when the manager last responded.
     pub contact: Arc<Contact>,
-    /// Used while this server accepts no inbound connection.
+    /// Opens connections to the manager on request, while this server accepts no inbound connections.
     pub callback: Callback,
 }
 
 impl Session {
-    /// Session after session, for ever.
+    /// Runs sessions in a loop, and reconnects with backoff whenever one ends.
     pub async fn run(self) -> std::result::Result<(), String> {
         let client = Client::tls(self.options.manager, &self.options.identity)
             .map_err(|error| error.message)?
             .with_timeout(REQUEST_TIMEOUT);
         let mut backoff = Backoff::new(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
-        // Kept between sessions: a stumble of the API is no death of the server.
+        // The heartbeat sender outlives sessions, so that a brief API failure does not make the server look lost.
         let mut heartbeat = None;
         let (mut refused, mut last_error) = (None, String::new());
         loop {
@@ -72,7 +73,7 @@ impl Session {
                 tracing::warn!(%error, "session with the manager ended");
                 last_error.clone_from(&error.message);
             }
-            // One refusal may be the slip of a manager that has just started.
+            // A single rejection may be a transient error of a manager that has just started.
             let since = *refused.get_or_insert(now);
             if error.kind != Kind::NotAllowed {
                 refused = None;
@@ -115,7 +116,8 @@ impl Session {
         }
     }
 
-    /// Tells the manager where this server is and what it has. The key is read each time, because it is rotated while the agent runs.
+    /// Sends this server's addresses and facts to the manager. The WireGuard key is read each time, because it is rotated while
+    /// the agent runs.
     async fn send_hello(&self, client: &Client, address: Option<IpAddr>) -> Result<IgnoredAny> {
         let places = [("address", address), ("source", address_change::source_address(self.options.manager))];
         let query: Vec<String> = places.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect();
@@ -127,7 +129,8 @@ impl Session {
         address_change::current_address(self.options.address?, self.options.manager)
     }
 
-    /// Ends when others have to reach this server elsewhere than was said, which the next session begins with.
+    /// Waits until this server's address differs from `advertised`. Returns the error that ends the session, so that the next
+    /// session advertises the new address.
     async fn wait_for_address_change(&self, advertised: Option<IpAddr>) -> Error {
         loop {
             tokio::time::sleep_until(base::env::next_tick(ADDRESS_POLL_INTERVAL)).await;
@@ -138,7 +141,7 @@ impl Session {
     }
 }
 
-/// Takes assignments as they come.
+/// Applies each assignment from the manager's stream, until the stream ends.
 async fn receive_assignments(
     engine: &Engine,
     client: &Client,
@@ -148,7 +151,7 @@ async fn receive_assignments(
     while let Some(assignment) = lines.next().await {
         let assignment = assignment.inspect(&on_assignment)?;
         crate::files::keyring::fetch(&engine.0, client, &assignment).await?;
-        // A refusal is in the report for people to see; the next assignment may be better.
+        // The rejection reaches the user through the report. Keep the session, because the next assignment may be valid.
         if let Err(refused) = engine.assign(assignment).await {
             tracing::warn!(%refused, "assignment");
         }
@@ -156,7 +159,8 @@ async fn receive_assignments(
     Err(Error::unreachable("the manager ended the stream of assignments"))
 }
 
-/// Sends the whole report at once, then whenever it differs, one at a time.
+/// Sends a full report immediately, then whenever it changes and at least every [`REPORT_PERIOD`]. Only one request is in flight
+/// at a time.
 async fn send_reports(engine: &Engine, client: &Client) -> Result<std::convert::Infallible> {
     let mut wakes = engine.reports();
     let mut last: Option<Report> = None;

@@ -1,4 +1,4 @@
-//! A whole agent over fakes, with a tiny manager on loopback.
+//! Tests of a complete agent with fake drivers against a minimal manager on loopback.
 
 use super::*;
 use crate::testing::{
@@ -24,7 +24,8 @@ use wire::{
     identity::{Authority, Principal, Subject},
 };
 
-/// What the manager tells and hears. Survives the manager.
+/// The state of a fake manager: the assignment that it sends and the requests that it has received. The state survives restarts
+/// of the listener.
 struct FakeManager {
     authority: Authority,
     assignment: watch::Sender<Option<Assignment>>,
@@ -55,7 +56,7 @@ impl FakeManager {
         })
     }
 
-    /// Opens at an address; closed by stopping the scope.
+    /// Serves the manager's API at `address`. Stopping the returned scope closes the listener.
     async fn serve(self: &Arc<Self>, address: SocketAddr) -> (SocketAddr, Scope) {
         let router = Router::new()
             .route(AGENT_HELLO, post(hello))
@@ -75,7 +76,7 @@ impl FakeManager {
         self.assignment.send_replace(Some(assignment));
     }
 
-    /// Waits until something heard is as wanted.
+    /// Waits until `wanted` returns a value for the received requests. Panics with `what` after 20 seconds.
     async fn wait_until<T>(&self, what: &str, wanted: impl Fn(&Received) -> Option<T>) -> T {
         let mut wakes = self.wake.listen();
         let search = async {
@@ -139,7 +140,7 @@ async fn report(State(manager): ManagerState, Json(report): Json<Report>) {
     manager.wake.wake();
 }
 
-/// Starts an agent on the bed; it ends with its scope.
+/// Starts an agent on the test bed. Stopping the returned scope stops the agent.
 fn start_agent(bed: &TestBed, office: &FakeManager, manager: SocketAddr, forget: bool) -> Scope {
     let scope = Scope::new();
     let (callback, changed) = crate::change_channel();
@@ -193,7 +194,7 @@ async fn an_assignment_is_applied_and_reported() {
 #[tokio::test]
 async fn heartbeats_arrive_at_the_managers_port() {
     let (bed, office) = (TestBed::new(), FakeManager::new().await);
-    // Beats go to the UDP port of the same number as the API's: take the listener's.
+    // Heartbeats go to the UDP port with the same number as the API's, so serve the API on the heartbeat listener's port.
     let (address, manager) = office.serve(office.beats.address().unwrap()).await;
     let agent = start_agent(&bed, &office, address, false);
     for _ in 0..3 {
@@ -258,7 +259,7 @@ async fn without_a_manager_the_stored_assignment_is_applied() {
     next.stop();
 }
 
-/// Whether anything runs here a while after the manager began to refuse this server.
+/// Returns whether any pod is left after the manager has rejected this server for longer than the grace period.
 async fn runs_after_refusal(forget: bool) -> bool {
     let (bed, office) = (TestBed::new(), FakeManager::new().await);
     let (address, manager) = office.serve(ANY_PORT.parse().unwrap()).await;

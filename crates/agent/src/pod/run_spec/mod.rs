@@ -1,7 +1,7 @@
-//! From template, image and place to a complete [`PodRun`]: nothing left to choose. Pure.
+//! Resolves a template, its images and the server's settings into a complete [`PodRun`], without side effects.
 //!
-//! How template and image are merged follows what users know from docker (its `merge` of the image's and the user's
-//! configuration, and `createEnv`): see [`argv`] and [`environment`].
+//! Template and image settings are merged as in Docker (its `merge` of the image's and the user's configuration, and
+//! `createEnv`). See [`argv`] and [`environment`].
 
 use crate::{
     files::projected,
@@ -21,35 +21,34 @@ use std::{
     sync::Arc,
 };
 
-/// Search path of a container whose image says none (docker's, for Unix).
+/// The `PATH` of a container whose image sets none. It is Docker's default for Unix.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What a system container runs when nobody says otherwise.
+/// The default command of a system container.
 const DEFAULT_INIT: &str = "/sbin/init";
 
 /// Images on this server by digest of their manifests.
 pub type LocalImages = BTreeMap<String, Arc<LocalImage>>;
 
-/// Where a pod is to run.
+/// The server-specific inputs for resolving a pod.
 pub struct PodContext<'a> {
-    /// Whose.
     pub id: InstanceId,
-    /// What the control plane says of it.
+    /// The pod's entry in the assignment.
     pub pod: &'a PodAssignment,
     /// The server's network.
     pub network: &'a NetworkAssignment,
     /// Host name of the server itself.
     pub machine: &'a str,
-    /// Its namespace.
+    /// The pod's network namespace.
     pub netns: PathBuf,
-    /// Directory below which named volumes are.
+    /// The directory that contains the named volumes.
     pub volumes: &'a Path,
-    /// Directory of the files that it is given.
+    /// The directory of the pod's projected files.
     pub projected_dir: &'a Path,
-    /// It has never run.
+    /// Whether this is the pod's first start.
     pub is_first_run: bool,
 }
 
-/// The pod, complete. An error is a sentence, and trying again does not help.
+/// Resolves a pod completely. An error is a message for the user, and a retry will not fix it.
 pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<'_>) -> Result<PodRun, String> {
     let hostname = dns_config::hostname(template, &place.pod.hostname, place.machine);
     let containers = template.containers.iter().map(|container| container_run(container, images, place, &hostname));
@@ -74,7 +73,7 @@ pub fn digests(template: &PodTemplate) -> Vec<String> {
     digests
 }
 
-/// What each container may use, in the pod's order.
+/// Returns each container's resource limits, in the pod's order.
 pub fn limits(template: &PodTemplate) -> Vec<Limits> {
     template.containers.iter().map(|container| container.limits.clone()).collect()
 }
@@ -143,9 +142,9 @@ fn image_of<'a>(template: &ContainerTemplate, images: &'a LocalImages) -> Result
     images.get(digest).map(Arc::as_ref).ok_or_else(|| format!("image {name} ({digest}) is not on this server"))
 }
 
-/// Entrypoint and command. An entrypoint that is given also silences the image's command, which was meant for the
-/// image's own entrypoint; an empty one (no words, or one empty word) clears the image's. Of a whole system, a shell that the image
-/// would run is not its init: most images of distributions say one for those who run them as applications.
+/// Combines the entrypoint and the command. An entrypoint in the template also discards the image's command, which was meant for
+/// the image's own entrypoint. An empty entrypoint (no words, or one empty word) clears the image's. For a system container, an
+/// image command that is only a shell is ignored, because distribution images set one for use as application containers.
 fn argv(template: &ContainerTemplate, config: &ImageConfig) -> Result<Vec<String>, String> {
     let (entrypoint, fallback) = match template.entrypoint.as_deref() {
         Some([only]) if only.is_empty() => (&[][..], &[][..]),
@@ -165,7 +164,7 @@ fn argv(template: &ContainerTemplate, config: &ImageConfig) -> Result<Vec<String
     }
 }
 
-/// Whether a container is a whole system with an init of its own, as far as that can be said here.
+/// Returns whether a container is a system container that runs an init system, judging by its command.
 pub fn has_init(template: &ContainerTemplate, images: &LocalImages) -> bool {
     let argv = || argv(template, &image_of(template, images)?.config);
     template.kind == ContainerKind::System && argv().is_ok_and(|argv| is_init(&argv))
@@ -179,8 +178,8 @@ fn runs_only_a_shell(config: &ImageConfig) -> bool {
     }
 }
 
-/// Defaults, then the image's entries in order, then the template's: a later value replaces an earlier one of the same
-/// key where that stands.
+/// Builds the environment from the defaults, then the image's entries, then the template's. A later value replaces an earlier one
+/// with the same key and keeps its position.
 fn environment(template: &ContainerTemplate, config: &ImageConfig, hostname: &str) -> Vec<String> {
     let mut entries: Vec<(String, String)> = Vec::with_capacity(config.env.len() + template.env.len() + 3);
     set(&mut entries, "PATH", DEFAULT_PATH);
@@ -209,7 +208,7 @@ fn workdir(template: &ContainerTemplate, config: &ImageConfig) -> String {
     if wanted.starts_with('/') { wanted.to_owned() } else { format!("/{wanted}") }
 }
 
-/// A source that is no path is the name of a volume, which is a directory of ours.
+/// Resolves a mount. A source that is not an absolute path names a volume, which is a directory in `volumes`.
 pub fn mount_run(mount: &Mount, volumes: &Path) -> MountRun {
     let source = if mount.source.starts_with('/') { PathBuf::from(&mount.source) } else { volumes.join(&mount.source) };
     MountRun {

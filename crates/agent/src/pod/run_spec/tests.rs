@@ -1,4 +1,4 @@
-//! Tables of docker's merge rules.
+//! Table-driven tests of the rules for merging a template with its image, which follow Docker's.
 
 use super::*;
 use crate::testing;
@@ -17,7 +17,7 @@ fn template(entrypoint: Option<&str>, command: Option<&str>) -> ContainerTemplat
 
 #[test]
 fn entrypoint_and_command_merge_as_in_docker() {
-    // image entrypoint, image command, given entrypoint, given command → what runs
+    // Columns: image entrypoint, image command, template entrypoint, template command, expected command line.
     let table = [
         ("/entry", "serve", None, None, Some("/entry serve")),
         ("/entry", "serve", None, Some("check now"), Some("/entry check now")),

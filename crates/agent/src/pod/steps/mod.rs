@@ -1,8 +1,8 @@
-//! What to do next about one pod: a pure function of what was told and what is seen, asked again after every step.
+//! Decides the next step for one pod. This is a pure function of the desired and the observed state, and is evaluated again after
+//! every step.
 //!
-//! The lifecycle is ordered: images, link, run; and backwards stop, remove, unlink, forget. One step at a time, and the
-//! next is never remembered but found anew, so a change of mind, a failure and a restart of the agent need no code of
-//! their own.
+//! A pod starts in the order pull, link, run, and is removed in the order stop, remove, unlink, forget. The next step is always
+//! recomputed and never stored, so a changed assignment, a failed step and an agent restart need no special handling.
 
 use crate::{
     engine::ledger::PodRecord,
@@ -21,113 +21,115 @@ use api::{
 use driver::runtime::PodState;
 use std::time::Duration;
 
-/// Shortest drain under an older manager, which does not say when an instance is withdrawn. A resolver may hold an answer for a second
-/// (the TTL that the DNS server gives), and the new names need a moment to get there.
+/// The minimum drain time under an older manager, which does not report when an instance has been withdrawn from DNS and routes.
+/// Resolvers may cache an answer for its one-second TTL, and the new DNS records take a moment to propagate.
 pub const DRAIN_MIN: Duration = Duration::from_millis(1_500);
-/// A drained pod must have had no connection for so long.
+/// How long a draining pod must have no connections before it is stopped.
 pub const DRAIN_QUIET: Duration = Duration::from_millis(300);
-/// Time between two looks at a drained pod's connections.
+/// How often a draining pod's connections are counted.
 pub const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Longest grace of a job's instance that was replaced while its server was lost. Its clients went to the replacement, and within
-/// ten seconds of coming back a server shall run nothing that runs elsewhere: this leaves five to notice it.
+/// The maximum grace period for a job's instance that was replaced while its server was lost. Its clients already use the
+/// replacement. A returning server must stop such duplicates within ten seconds, and this leaves five of them to detect the
+/// duplicate.
 pub const REPLACED_GRACE: Span = Span::seconds(5);
-/// Longest grace of what has failed for good and still runs: it takes what others need.
+/// The maximum grace period for a pod that has failed permanently but still runs. It is short because the pod uses resources that
+/// others need.
 pub const FAILED_GRACE: Span = Span::seconds(1);
-/// Starts in a row that a job's instance may lose before it counts as failed, and the planner replaces it.
+/// The number of consecutive failed starts after which a job's instance is marked as failed, so that the planner replaces it.
 pub const MAX_JOB_START_FAILURES: u32 = 3;
 
-/// What is known of a pod here.
+/// The observed state of a pod on this server.
 pub struct Observed<'a> {
-    /// Where the runtime says it stands; None when the runtime has nothing of it.
+    /// The pod's state in the runtime, or `None` if the runtime has no such pod.
     pub run: Option<PodState>,
-    /// Exit code of its last run.
+    /// The exit code of the pod's last run.
     pub exit_code: Option<i32>,
-    /// Its namespace and link.
+    /// The state of the pod's network namespace and interfaces.
     pub link: LinkState,
-    /// The bridge is there.
+    /// Whether the bridges of the pod's networks exist.
     pub bridge: bool,
-    /// Images on this server.
+    /// The images that are present on this server.
     pub images: &'a LocalImages,
-    /// What is remembered on disk.
+    /// The pod's record in the ledger.
     pub record: &'a PodRecord,
-    /// Left of the pause before its program is started again.
+    /// The remaining back-off time before the pod may be restarted.
     pub restart_delay: Option<Duration>,
-    /// Starts lost in a row.
+    /// The number of consecutive failed starts.
     pub failures: u32,
-    /// A probe says that only a new start helps it.
+    /// Whether a failed probe requires the pod to be restarted.
     pub needs_restart: bool,
-    /// A container that is healthy, which others of the pod wait for.
+    /// A container that has become healthy and that other containers of the pod are still waiting for.
     pub healthy_dependency: Option<Name>,
-    /// Its drain, once begun.
+    /// The progress of the pod's drain, once it has started.
     pub drain: Option<DrainProgress>,
-    /// This server was lost, and what it is not told of any more was replaced meanwhile.
+    /// Whether this server was considered lost, so that the instances missing from its assignment have been replaced elsewhere.
     pub replaced: bool,
 }
 
-/// Namespace and link of a pod.
+/// The state of a pod's network namespace and interfaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// There is none.
+    /// The pod has no network namespace.
     Absent,
-    /// Found here; not yet looked at closely.
+    /// The network namespace exists, but has not been checked against the assignment yet.
     Unverified,
-    /// As it should be.
+    /// The network namespace and interfaces match the assignment.
     Ready,
 }
 
-/// How a drain goes. All measured from now, backwards.
+/// The progress of a pod's drain.
 #[derive(Clone, Copy, Debug)]
 pub struct DrainProgress {
-    /// Since it began.
+    /// The time since the drain started.
     pub elapsed: Duration,
-    /// Without connections since; zero while there are some.
+    /// How long the pod has had no connections. It is zero while there are any.
     pub quiet: Duration,
-    /// Since connections were last counted.
+    /// The time since the connections were last counted.
     pub since_count: Duration,
 }
 
-/// One thing to do.
+/// One step towards a pod's desired state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// All is as told.
+    /// Do nothing, because the pod is in its desired state.
     Idle,
-    /// Nothing of it is left: forget it.
+    /// Delete the pod's record, because nothing else is left of the pod.
     Forget,
-    /// Ask again after this time.
+    /// Decide again after this delay.
     Wait(Duration),
-    /// Ask again when the bridge is there.
+    /// Decide again once the pod's bridges exist.
     AwaitNetwork,
-    /// Get these images.
+    /// Fetch the images with these digests.
     Pull(Vec<String>),
-    /// Make or find namespace and link.
+    /// Create or verify the pod's network namespace and interfaces.
     Link,
-    /// Make it run.
+    /// Start the pod's containers.
     Run,
-    /// Stop it, with so much time before the kill.
+    /// Stop the pod, and kill it after this grace period.
     Stop(Span),
-    /// Stop it in the same way, to start it again.
+    /// Stop the pod with this grace period, and record that it must be started again.
     StopForRestart(Span),
-    /// Hold it still, or let it go on.
+    /// Freeze the pod if true, or thaw it if false.
     Freeze(bool),
-    /// Let those of its containers begin that wait until this one is healthy.
+    /// Mark this container as healthy, which starts the pod's containers that depend on it.
     MarkHealthy(Name),
-    /// Hold it to the limits told, as it runs.
+    /// Apply changed resource limits to the running pod.
     SetLimits,
-    /// Give it files that have changed, as it runs.
+    /// Update the projected files of the running pod.
     Deliver,
-    /// Remember that it was stopped on purpose.
+    /// Record that the pod was stopped deliberately.
     Halt,
-    /// Remember that it failed for good, and why.
+    /// Record that the pod has failed permanently, with this reason.
     Fail(String),
-    /// Count its connections.
+    /// Count the connections of the draining pod.
     CountConnections,
-    /// Remove what the runtime has of it.
+    /// Remove the pod from the runtime.
     Remove,
-    /// Remove namespace and link.
+    /// Remove the pod's network namespace and interfaces.
     Unlink,
 }
 
-/// The next step.
+/// Returns the next step for a pod. `desired` is `None` if the pod is not in the assignment.
 pub fn next_step(desired: Option<Desired<'_>>, observed: &Observed<'_>) -> Step {
     match desired {
         None if observed.replaced && is_job(&observed.record.display) => {
@@ -143,19 +145,19 @@ pub fn next_step(desired: Option<Desired<'_>>, observed: &Observed<'_>) -> Step 
     }
 }
 
-/// It shall be gone.
+/// Returns the next step for a pod that must be removed.
 fn removal_step(observed: &Observed<'_>, grace: Span) -> Step {
     match observed.run {
         Some(PodState::Running | PodState::Frozen) => stop_step(observed, grace),
         Some(PodState::Stopped) => Step::Remove,
-        // A start was tried, and may have left something half made that is not seen.
+        // A start was attempted, and may have left partial state that the runtime does not list.
         None if observed.record.asked.is_some() => Step::Remove,
         None if observed.link == LinkState::Absent => Step::Forget,
         None => Step::Unlink,
     }
 }
 
-/// Held still, it could not follow the request to stop.
+/// Returns the step that stops a pod. A frozen pod is thawed first, because it could not handle the stop signal.
 fn stop_step(observed: &Observed<'_>, grace: Span) -> Step {
     if observed.run == Some(PodState::Frozen) { Step::Freeze(false) } else { Step::Stop(grace) }
 }
@@ -198,7 +200,7 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
             Step::StopForRestart(told.template.stop_grace)
         }
         (Some(PodState::Running), _) if observed.link != LinkState::Ready && observed.bridge => Step::Link,
-        // First, since what has not begun can neither be held to limits nor be told of files.
+        // This comes first, because a container that has not started can receive neither new limits nor file notifications.
         (Some(PodState::Running), Power::On) if observed.healthy_dependency.is_some() => {
             observed.healthy_dependency.clone().map_or(Step::Idle, Step::MarkHealthy)
         }
@@ -212,28 +214,28 @@ fn power_on_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     }
 }
 
-/// Did it not end by itself?
+/// Whether the pod must be started regardless of its restart policy, because the agent stopped it or its start was interrupted.
 const fn must_start(record: &PodRecord) -> bool {
     record.halted || record.starting || record.revived
 }
 
-/// Has it been started again as often as its restart policy allows?
+/// Whether the pod has been restarted as often as its restart policy allows.
 pub fn is_restart_limit_reached(template: &PodTemplate, record: &PodRecord) -> bool {
     let first = template.containers.first();
     first.is_some_and(|first| first.restarts_max.is_some_and(|most| record.restarts() >= most))
 }
 
-/// Is it held to other limits than it is told to be?
+/// Whether the pod's applied resource limits differ from those in its template.
 fn has_stale_limits(template: &PodTemplate, record: &PodRecord) -> bool {
     record.limits.as_ref().is_some_and(|held| !held.iter().eq(template.containers.iter().map(|c| &c.limits)))
 }
 
-/// Are its files to be others than it was given?
+/// Whether the pod's projected files differ from the versions in the assignment.
 fn has_stale_files(told: Desired<'_>, record: &PodRecord) -> bool {
     record.given.as_ref().is_some_and(|had| *had != projected::versions(told.template, told.file_sources))
 }
 
-/// Has a file changed that it is started again for?
+/// Whether a projected file has changed in a container that is configured to restart on changes.
 fn needs_restart_for_files(told: Desired<'_>, record: &PodRecord) -> bool {
     has_stale_files(told, record)
         && record.given.as_ref().is_some_and(|had| {
@@ -244,7 +246,8 @@ fn needs_restart_for_files(told: Desired<'_>, record: &PodRecord) -> bool {
         })
 }
 
-/// Its program ended by itself. Without an exit code the machine went down under it, and it goes on as before.
+/// Applies the restart policy to a pod whose process has exited. A missing exit code means that the server went down, and the pod
+/// is then always restarted.
 fn exit_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     let stays = match (told.restart(), observed.exit_code) {
         (_, Some(0)) if was_shut_down(told, observed) => true,
@@ -255,7 +258,8 @@ fn exit_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     if stays { Step::Idle } else { restart_step(told, observed, false) }
 }
 
-/// By its own hand: who types `poweroff` in a system does not mean `reboot`. A job's instance is missed all the same.
+/// Whether a clean exit means that the container's init system was shut down from inside, as by `poweroff`, which must not cause
+/// a restart. A job's instance is excluded, because the job still needs it.
 fn was_shut_down(told: Desired<'_>, observed: &Observed<'_>) -> bool {
     !told.is_job() && told.template.containers.first().is_some_and(|first| run_spec::has_init(first, observed.images))
 }
@@ -284,7 +288,8 @@ fn start_step(told: Desired<'_>, observed: &Observed<'_>) -> Step {
     }
 }
 
-/// Where the pod stands, for the report. `turn`: heavy work about it has begun, it does not wait for its turn.
+/// Returns the pod's phase for the report. `work_started` is true once a pull or start has acquired its permit and is no longer
+/// queued.
 pub fn phase(told: Option<Desired<'_>>, observed: &Observed<'_>, work_started: bool) -> Phase {
     let Some(told) = told.filter(|told| told.pod.wanted != Wanted::Stop) else {
         return Phase::Stopping;

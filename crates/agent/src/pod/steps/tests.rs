@@ -1,4 +1,4 @@
-//! Tables: what was told and what is seen → the next step and the phase.
+//! Table tests that map a pod's desired and observed state to its next step and phase.
 
 use super::*;
 use crate::{
@@ -11,7 +11,7 @@ use api::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// One situation, of a container that shall run and of which nothing is here, and changes to it.
+/// The inputs of one test case. By default, the container should run and has not been started.
 struct Case {
     pod: PodAssignment,
     template: PodTemplate,
@@ -153,7 +153,7 @@ fn restart_policies_and_exit_codes() {
     assert_eq!(ended(Restart::OnFailure, Some(0)), stays);
     assert_eq!(ended(Restart::OnFailure, Some(1)), again);
     assert_eq!(ended(Restart::Always, Some(0)), again);
-    // Nobody knows how it ended: the machine went down under it.
+    // There is no exit code, because the server went down while the pod ran.
     assert_eq!(ended(Restart::No, None), again);
 }
 
@@ -411,11 +411,11 @@ fn what_was_replaced_while_its_server_was_lost_is_ended_sooner() {
     assert_eq!(stop("web/3", 10, true), Step::Stop(REPLACED_GRACE));
     assert_eq!(stop("web/3", 1, true), Step::Stop(Span::seconds(1)));
     assert_eq!(stop("web/3", 10, false), Step::Stop(Span::seconds(10)));
-    // A lone container is never replaced: it was removed by somebody, and is stopped as it asked to be.
+    // A standalone container is never replaced. The user removed it, so it gets its full grace period.
     assert_eq!(stop("db", 10, true), Step::Stop(Span::seconds(10)));
 }
 
-/// A pod of values, on which every step works at once.
+/// An in-memory model of a pod, on which every step succeeds immediately.
 #[derive(Clone)]
 struct Model {
     pod: Option<PodAssignment>,
@@ -486,7 +486,7 @@ impl Model {
         }
     }
 
-    /// What must hold when nothing more is to be done.
+    /// Whether the pod is in a valid final state for its assignment.
     fn has_converged(&self) -> bool {
         let Some(pod) = self.pod.as_ref().filter(|pod| pod.wanted != Wanted::Stop) else {
             return self.run.is_none() && self.link == LinkState::Absent;
@@ -505,7 +505,7 @@ impl Model {
     }
 }
 
-/// Every state of the drivers and of the record that there can be.
+/// Returns a model for every combination of driver state and record flags.
 fn initial_states(pod: Option<PodAssignment>, restart: Restart) -> Vec<Model> {
     let mut template = testing::template();
     template.containers[0].restart = restart;

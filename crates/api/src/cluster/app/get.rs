@@ -1,4 +1,4 @@
-//! Getting an app of the store: what is asked for, and what is said while it is made.
+//! Requests and progress messages for installing a catalogue app (`roost get`).
 
 use crate::{
     error::Error,
@@ -11,131 +11,132 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// What an app is made from.
+/// The source that an app's image comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// Its makers' image.
+    /// The app's upstream image.
     Image,
     /// Debian's packages.
     Packages,
 }
 
-/// An app of the store that somebody wants. Everything but `app` may be absent.
+/// A request to install a catalogue app. All fields except `app` are optional.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct GetRequest {
-    /// Which app of the catalogue.
+    /// The app's name in the catalogue.
     pub app: String,
-    /// Files of apps in the form of the catalogue, by name. One of the same name takes the place of the catalogue's.
+    /// Additional app definitions in the catalogue's format, by name. Each overrides the catalogue entry with the same name.
     pub files: BTreeMap<String, String>,
-    /// Address people reach it at: a host name, or a URL.
+    /// The address at which users reach the app: a host name or a URL.
     pub url: Option<String>,
-    /// Serve it by HTTPS, with a self-signed certificate unless `acme` is given or the site has one.
+    /// Serve the app over HTTPS. The certificate is self-signed, unless `acme` is set or the site already has one.
     pub https: bool,
-    /// Serve it by HTTPS with a certificate of this CA.
+    /// Serve the app over HTTPS with a certificate from this ACME CA.
     pub acme: Option<crate::resource::Acme>,
     /// Settings of the app.
     pub settings: BTreeMap<String, String>,
-    /// Further ports of its server that lead to it.
+    /// Additional server ports to publish for the app.
     pub publish: Vec<PublishedPort>,
-    /// Its server; chosen when absent.
+    /// The server to install on. Chosen automatically when absent.
     pub server: Option<Name>,
-    /// What it is made from; its makers' image when absent, and packages where that cannot be pulled.
+    /// The source of the image. Default: the upstream image, or packages if that image cannot be pulled.
     pub from: Option<Origin>,
-    /// Kind of database: `mysql`; the app's first choice when absent.
+    /// The database engine, such as `mysql`. Default: the app's first choice.
     pub database: Option<String>,
-    /// Who pulls images, by their names as the catalogue has them. Nobody in particular when absent.
+    /// Registry credentials, by image name as written in the catalogue. Other images are pulled without request-specific
+    /// credentials.
     pub logins: BTreeMap<String, Login>,
-    /// Longest wait for each of its containers to be healthy, in milliseconds. Default: 10 minutes.
+    /// The maximum time to wait for each container to become healthy, in milliseconds. Default: 10 minutes.
     #[serde(default = "default_timeout")]
     pub timeout: Span,
-    /// Go on with the making of this generation, whose progress broke off.
+    /// Resume the installation with this generation after its progress stream was interrupted.
     pub resume: Option<u64>,
-    /// Only say what would be done.
+    /// Report what would be done, without doing it.
     pub dry_run: bool,
 }
 
-/// The image that an app is made from, to be had in the cluster.
+/// A request to pull or build an app's image into the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AppImageRequest {
-    /// Which app of the catalogue.
+    /// The app's name in the catalogue.
     pub app: String,
-    /// Files of apps in the form of the catalogue, by name. One of the same name takes the place of the catalogue's.
+    /// Additional app definitions in the catalogue's format, by name. Each overrides the catalogue entry with the same name.
     #[serde(default)]
     pub files: BTreeMap<String, String>,
-    /// What it is made from; its makers' image when absent, and packages where that cannot be pulled.
+    /// The source of the image. Default: the upstream image, or packages if that image cannot be pulled.
     #[serde(default)]
     pub from: Option<Origin>,
-    /// The Debian release whose packages it is made from. Default: bookworm.
+    /// The Debian release whose packages are used. Default: bookworm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// Who pulls it.
+    /// Registry credentials for the pull.
     #[serde(default)]
     pub login: Option<Login>,
 }
 
-/// Ten minutes.
+/// Returns the default time to wait for each container to become healthy: ten minutes.
 pub const fn default_timeout() -> Span {
     Span::seconds(600)
 }
 
-/// Without the values of settings, which may be passwords.
+/// Omits the values of settings, which may be passwords.
 impl fmt::Debug for GetRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} with {:?}", self.app, self.settings.keys())
     }
 }
 
-/// What is said while an app or its image is being got, a line each. The last one is `would`, `done` or `failed`; of an image alone, that the
-/// image is done.
+/// One line of progress while an app is installed or its image is fetched. An installation ends with `would`, `done` or `failed`.
+/// A request for only the image ends with the image's own `done` step.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GetProgress {
-    /// An image that it is made from is on its way.
+    /// One of the app's images is being pulled or built.
     Image {
-        /// The image.
+        /// The image's name.
         name: String,
-        /// How it comes.
+        /// The progress of the pull or build.
         progress: ImageProgress,
     },
-    /// Something worth knowing, in a sentence.
+    /// An informational message for the user.
     Note(String),
-    /// Its containers are about to be made.
+    /// The app's containers are about to be created.
     Begun {
-        /// The version of its record.
+        /// The generation of the app's record.
         generation: u64,
-        /// Passwords of the app itself that were made just now. They are shown this once.
+        /// The app's newly generated passwords. They are shown only once.
         secrets: BTreeMap<String, String>,
     },
-    /// These containers are there, and start, each after those that it waits for.
+    /// These containers have been created and are starting in dependency order.
     Made(Vec<Name>),
-    /// Nothing was done: this would be, a line each.
+    /// The result of a dry run: one line for each action that would be taken.
     Would(Vec<String>),
-    /// All of it is there and healthy.
+    /// The app is installed and all its containers are healthy.
     Done(Box<InstalledApp>),
-    /// Why nothing of it is left that was not there before.
+    /// The installation failed, and everything that it created was removed.
     Failed(Error),
 }
 
-/// An app that is there.
+/// The result of a successful app installation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Got")]
 pub struct InstalledApp {
-    /// What it is called.
+    /// The name of the installation.
     pub name: Name,
-    /// Which app of the catalogue it is.
+    /// The app's name in the catalogue.
     pub app: String,
-    /// The address people reach it at.
+    /// The address at which users reach the app.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// Where each container is, as server:container.
+    /// The location of each container, as `server:container`.
     pub containers: Vec<String>,
-    /// Passwords of the app itself that were made just now.
+    /// The app's newly generated passwords.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
-    /// What else to know of the app.
+    /// Further notes about the app for the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notes: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Apps of the store as somebody got them: what is remembered, so that the same can be made again with the same data.
+//! Records of installed catalogue apps. A record lets an app be installed again with the same data.
 
 mod get;
 
@@ -12,41 +12,41 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// An app that was got. It outlives its containers: whoever gets it again finds its data and its passwords.
+/// An installed app. The record outlives the app's containers, so a later installation finds the same data and passwords.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AppRecord {
-    /// What it is called: the name of its main container.
+    /// The name of the installation, which is also the name of its main container.
     pub name: Name,
-    /// Which app of the catalogue it is.
+    /// The app's name in the catalogue.
     pub app: String,
-    /// Counts its versions, from 1. A record takes the place of the one before it only.
+    /// The version of this record, counted from 1. A record can replace only the version directly before it.
     pub generation: u64,
-    /// The address people reach it at, as typed.
+    /// The address at which users reach the app, as it was typed.
     #[serde(default)]
     pub url: Option<String>,
-    /// Its containers, those that others need first, itself last.
+    /// The app's containers in dependency order. The main container is last.
     #[serde(default)]
     pub parts: Vec<AppPart>,
-    /// When it was got last.
+    /// When the app was last installed.
     #[serde(default)]
     pub got: Timestamp,
-    /// It is being made. The manager sees it through, whoever asked for it: to the end, or until nothing of it is left.
+    /// Present while an installation is in progress. The manager completes it or rolls it back, even if the client disconnects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub making: Option<PendingInstall>,
-    /// Deprecated. A client that creates the containers itself tells other clients that it is busy until this time.
+    /// Deprecated. A client that creates the containers itself sets this to show other clients that it is busy until this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub making_until: Option<Timestamp>,
 }
 
-/// What is being made of an app.
+/// An app installation that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Making")]
 pub struct PendingInstall {
-    /// Its new containers, each after those that it waits for.
+    /// The new containers, in dependency order.
     pub containers: Vec<Name>,
-    /// Nothing of the app was there before.
+    /// Whether this is the first installation, so that no part of the app existed before.
     pub first: bool,
-    /// Longest wait for each container to be healthy, in milliseconds.
+    /// The maximum time to wait for each container to become healthy, in milliseconds.
     pub timeout: Span,
 }
 
@@ -55,27 +55,26 @@ pub struct PendingInstall {
 pub struct AppPart {
     /// The container's name.
     pub container: Name,
-    /// Which app of the catalogue it is.
+    /// The name of the catalogue entry that this container runs.
     pub app: String,
-    /// Made of packages rather than of the app's own image.
+    /// Whether the container is built from packages instead of the app's own image.
     #[serde(default)]
     pub packages: bool,
-    /// The server that has its volumes; not known before its first start.
+    /// The server that holds the container's volumes. Absent before the first start.
     #[serde(default)]
     pub server: Option<Name>,
-    /// Its volumes by name, and where they are in the container.
+    /// The mount paths of the container's volumes, by volume name.
     #[serde(default)]
     pub volumes: BTreeMap<String, String>,
-    /// Values of settings that anybody may see, as they were given.
+    /// The values of non-secret settings, as the user supplied them.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
-    /// Values that nobody else may see, given or generated. Lists leave them out.
+    /// The values of secret settings, supplied or generated. Lists omit them.
     #[serde(default)]
     pub secrets: BTreeMap<String, String>,
 }
 
 impl AppRecord {
-    /// The same without its secrets.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let mut record = self.clone();
@@ -84,14 +83,14 @@ impl AppRecord {
     }
 }
 
-/// Without secrets.
+/// Omits the values of secrets.
 impl fmt::Debug for AppRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}, generation {}, {:?})", self.name, self.app, self.generation, self.parts)
     }
 }
 
-/// Without secrets.
+/// Omits the values of secrets.
 impl fmt::Debug for AppPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let server = self.server.as_ref().map_or("nowhere", Name::as_str);

@@ -1,28 +1,28 @@
-//! Registries elsewhere: what they are called, and how they are reached.
+//! External registries: their names and connection settings.
 
 use crate::error::{Error, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The registry that a name without one means.
+/// The registry of an image name that specifies none: Docker Hub.
 pub const HUB: &str = "docker.io";
 
-/// How a registry elsewhere is reached.
+/// The connection settings of an external registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Outside")]
 pub struct ExternalRegistry {
-    /// Others that have the same images and are asked before it, in order: `mirror.example:5000`, or `http://10.0.0.9:5000` for
-    /// one that speaks plain HTTP.
+    /// Mirrors to try in order before the registry itself, such as `mirror.example:5000`, or `http://10.0.0.9:5000` for plain
+    /// HTTP.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<String>,
-    /// Its certificate is not verified, and plain HTTP is used if it does not speak TLS.
+    /// Skip certificate verification, and fall back to plain HTTP if the registry does not support TLS.
     pub insecure: bool,
-    /// Certificates in PEM that are trusted for it and its mirrors, in addition to each server's own: a private CA's, or the
-    /// registry's self-signed one.
+    /// PEM certificates to trust for the registry and its mirrors, in addition to each server's own roots. This can be a private
+    /// CA or the registry's self-signed certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// The HTTP proxy for it and its mirrors, as in `http://proxy.example:3128`. It overrides the daemon's environment.
+    /// The HTTP proxy for the registry and its mirrors, as in `http://proxy.example:3128`. It overrides the daemon's environment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
 }
@@ -78,7 +78,7 @@ fn validate_ca(pem: &str) -> Result<()> {
     }
 }
 
-/// The messages do not quote the URL, which may contain a password.
+/// Validates a proxy URL. Error messages do not quote it, because it may contain a password.
 fn validate_proxy(url: &str) -> Result<()> {
     if url.contains('@') {
         return Err(Error::usage("the proxy's URL contains a login, and every user of the cluster can read this setting")
@@ -90,7 +90,8 @@ fn validate_proxy(url: &str) -> Result<()> {
     }
 }
 
-/// The registry in the name of an image (distribution project, reference: the first part is one if it has a dot or a port).
+/// Returns the registry of an image name. As in the distribution project, the first path component is a registry if it has a dot
+/// or a port, or is `localhost`.
 pub fn registry_of_image(name: &str) -> &str {
     match name.split_once('/') {
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
@@ -98,7 +99,8 @@ pub fn registry_of_image(name: &str) -> &str {
     }
 }
 
-/// A place on the network as people type it, and whether plain HTTP is spoken there: `registry.example`, `http://10.0.0.9:5000/`.
+/// Parses a registry address such as `registry.example` or `http://10.0.0.9:5000/`. Returns the host and whether it uses plain
+/// HTTP.
 pub fn parse_address(text: &str) -> Result<(&str, bool)> {
     let (host, plain) = match text.split_once("://") {
         Some(("http", host)) => (host, true),
@@ -108,7 +110,7 @@ pub fn parse_address(text: &str) -> Result<(&str, bool)> {
     };
     let host = host.trim_end_matches('/');
     let allowed = |c: char| c.is_ascii_alphanumeric() || ".-:[]_".contains(c);
-    // What follows the last colon is a port, unless it is in the brackets of an IPv6 address.
+    // The text after the last colon is a port, unless it is inside the brackets of an IPv6 address.
     let port = host.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.ends_with(']'));
     let has_port = port.is_none_or(|port| port.parse::<u16>().is_ok_and(|port| port > 0));
     if host.is_empty() || host.starts_with('-') || !host.chars().all(allowed) || !has_port {
@@ -117,9 +119,9 @@ pub fn parse_address(text: &str) -> Result<(&str, bool)> {
     Ok((host, plain))
 }
 
-/// A registry by the name it has in names of images. Docker's own has several.
+/// Returns a registry's name as it appears in image references. Docker Hub's aliases all map to [`HUB`].
 pub fn canonical_name(text: &str) -> Result<&str> {
-    // As it stands in docker's files.
+    // Docker's configuration files append an API version to the host.
     let host = text.trim_end_matches('/').trim_end_matches("/v1").trim_end_matches("/v2");
     let (host, _) = parse_address(host)?;
     Ok(if matches!(host, "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com") { HUB } else { host })

@@ -1,4 +1,4 @@
-//! The registry inside: what it keeps, what it answers when it says no (OCI distribution specification 1.1).
+//! The cluster's built-in registry: its records, settings and error responses (OCI distribution specification 1.1).
 
 pub mod external;
 pub mod route;
@@ -12,49 +12,49 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// Largest manifest or index that is taken: the least the specification asks of a registry.
+/// The maximum size of a manifest or index. It is the minimum that the specification requires a registry to accept.
 pub const MANIFEST_MAX: usize = 4 << 20;
 
-/// The specification's error codes, those we use.
+/// The error codes of the OCI distribution specification that Roost uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Code {
     /// No such blob.
     BlobUnknown,
-    /// A piece does not follow what is there.
+    /// A chunk does not continue where the upload ended.
     BlobUploadInvalid,
     /// No such upload.
     BlobUploadUnknown,
-    /// Content and digest differ, or it is no digest.
+    /// The digest is malformed or does not match the content.
     DigestInvalid,
-    /// A manifest names content that is not here.
+    /// A manifest refers to content that is not in the registry.
     ManifestBlobUnknown,
-    /// Not a manifest.
+    /// The manifest is malformed.
     ManifestInvalid,
     /// No such manifest or tag.
     ManifestUnknown,
-    /// Not a name.
+    /// The repository name is invalid.
     NameInvalid,
     /// No such repository.
     NameUnknown,
-    /// Too much.
+    /// The content is too large.
     SizeInvalid,
-    /// Not a number of entries. Of the distribution project's registry, not of the specification.
+    /// The requested page size is invalid. This code comes from the distribution project's registry, not from the specification.
     PaginationNumberInvalid,
-    /// Who asks has to say who they are.
+    /// Authentication is required.
     Unauthorized,
-    /// Who asks may not.
+    /// Access is denied.
     Denied,
-    /// Not here.
+    /// The operation is not supported.
     Unsupported,
-    /// Too often, or too many at once.
+    /// There are too many requests, in total or at the same time.
     Toomanyrequests,
-    /// It was tried and failed. Not of the specification, which leaves further codes to registries.
+    /// The operation failed. This code is not in the specification, which allows registries to add their own.
     Unknown,
 }
 
 impl Code {
-    /// The HTTP status it goes with.
+    /// Returns the HTTP status for this code.
     pub const fn status(self) -> u16 {
         match self {
             Self::BlobUnknown
@@ -74,17 +74,15 @@ impl Code {
     }
 }
 
-/// A "no" of the registry: one code, one sentence.
+/// One error in a registry response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OciError {
-    /// Which.
     pub code: Code,
-    /// One sentence.
     pub message: String,
 }
 
 impl OciError {
-    /// With this code and sentence, which may quote what a client sent.
+    /// Creates an error. The message is sanitised, so it may quote client input.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: sanitise_message(message) }
     }
@@ -98,108 +96,106 @@ impl fmt::Display for OciError {
 
 impl std::error::Error for OciError {}
 
-/// The body of an answer that is a "no".
+/// The body of a registry error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OciErrorBody {
-    /// One, with us.
+    /// The errors. Roost always sends exactly one.
     pub errors: Vec<OciError>,
 }
 
-/// A manifest or index that a content store keeps as it came.
+/// A manifest or index that a content store keeps unmodified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldManifest {
-    /// `sha256:…`
+    /// The manifest's digest, as `sha256:…`.
     pub digest: String,
-    /// As it was pushed.
+    /// The media type that the manifest was pushed with.
     pub media_type: String,
-    /// Bytes of the manifest itself.
+    /// The size of the manifest itself in bytes.
     pub size: u64,
-    /// What kind of thing it describes: its own word, else the type of its configuration.
+    /// The manifest's `artifactType`, or else the media type of its configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// The manifest that it is about.
+    /// The digest of the manifest that this one refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// As written in it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
-    /// Manifests it consists of, when it is an index.
+    /// For an index: the digests of its manifests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<String>,
-    /// What servers run of it.
+    /// The image that servers can run from this manifest, if any.
     pub runs: Runnable,
 }
 
-/// Whether servers can run something.
+/// Whether a manifest provides an image that servers can run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Runnable {
-    /// This image.
+    /// The manifest provides this image.
     Image {
-        /// Of its manifest; another one than asked for when that was an index.
+        /// The digest of the image's manifest. It differs from the requested digest if that was an index.
         digest: String,
-        /// Bytes of its layers.
+        /// The total size of the image's layers.
         size: Bytes,
-        /// How to run it.
         config: Box<ImageConfig>,
     },
-    /// Nothing, and why: one sentence.
+    /// The manifest cannot be run. Contains the reason.
     Nothing(String),
 }
 
 /// A manifest in a repository of the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestRecord {
-    /// What it is.
     pub held: HeldManifest,
-    /// When it was pushed.
+    /// When the manifest was pushed.
     pub pushed: Timestamp,
-    /// Digests of the blobs and manifests that it names.
+    /// The digests of the blobs and manifests that the manifest refers to.
     #[serde(default)]
     pub content: Vec<String>,
 }
 
-/// What everybody may do, and how others are reached.
+/// The cluster's registry settings: anonymous access to its own registry, and how to reach external ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistrySettings {
-    /// Pulls need no token.
+    /// Whether pulls are allowed without a token.
     #[serde(default)]
     pub anonymous_pull: bool,
-    /// How registries elsewhere are reached, by their names in names of images; those that are not here as everybody reaches them.
+    /// Connection settings of external registries, by the registry name used in image references. Other registries use the
+    /// defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outside: BTreeMap<String, external::ExternalRegistry>,
 }
 
 impl RegistrySettings {
-    /// How the registry of this image is reached.
+    /// Returns the connection settings for the registry of this image.
     pub fn for_image(&self, image: &str) -> external::ExternalRegistry {
         self.outside.get(external::registry_of_image(image)).cloned().unwrap_or_default()
     }
 }
 
-/// What a token of the registry allows.
+/// The permissions of a registry token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
-    /// To pull.
+    /// Permission to pull.
     #[default]
     Pull,
-    /// To pull, push and delete.
+    /// Permission to pull, push and delete.
     Push,
 }
 
-/// The registry, shown.
+/// The status and settings of the cluster's registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistryView {
-    /// Where it answers, with TLS of the cluster's authority: `10.0.0.1:7445`.
+    /// The registry's TLS address, such as `10.0.0.1:7445`. The cluster's CA signs its certificate.
     pub address: String,
-    /// Where it answers on the manager itself, without TLS: `127.0.0.1:7445`.
+    /// The registry's plain HTTP address on the manager itself, such as `127.0.0.1:7445`.
     pub loopback: String,
-    /// Certificate of the cluster's authority, PEM, for clients that check who answers.
+    /// The cluster's CA certificate as PEM, with which clients verify the registry.
     pub authority: String,
-    /// What everybody may do.
+    /// The registry settings.
     pub settings: RegistrySettings,
-    /// Names in it.
+    /// The number of repositories.
     pub repositories: usize,
 }
 
@@ -214,7 +210,7 @@ pub fn is_repository(name: &str) -> bool {
     !name.is_empty() && name.len() <= 255 && name.split('/').all(component)
 }
 
-/// Between letters and digits of a name: nothing, a dot, one or two underscores, dashes.
+/// Whether `text` may separate the letters and digits of a repository name: nothing, a dot, one or two underscores, or dashes.
 fn is_separator(text: &str) -> bool {
     matches!(text, "" | "." | "_" | "__") || text.bytes().all(|b| b == b'-')
 }

@@ -1,50 +1,48 @@
-//! What a path of the registry asks for. Names have slashes in them, so the last words decide. Pure.
+//! Parses the request paths of the registry API. Repository names contain slashes, so the last segments determine the route.
 
 use super::{Code, OciError, is_repository, is_tag};
 
-/// What is asked for.
+/// A parsed request path of the registry API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryRoute {
-    /// `/v2/`: whether this is a registry, and who asks.
+    /// `/v2/`: checks that this is a registry, and that the client is authenticated.
     Base,
     /// `/v2/_catalog`
     Catalog,
     /// `/v2/<name>/tags/list`
     Tags {
-        /// Of which repository.
+        /// The repository's name.
         name: String,
     },
     /// `/v2/<name>/manifests/<reference>`
     Manifest {
-        /// In which repository.
+        /// The repository's name.
         name: String,
-        /// Which.
         reference: Reference,
     },
     /// `/v2/<name>/blobs/<digest>`
     Blob {
-        /// In which repository; content is shared by all.
+        /// The repository's name. All repositories share the same blobs.
         name: String,
-        /// Which.
         digest: String,
     },
     /// `/v2/<name>/blobs/uploads/`
     Uploads {
-        /// For which repository.
+        /// The repository's name.
         name: String,
     },
     /// `/v2/<name>/blobs/uploads/<upload>`
     Upload {
-        /// For which repository.
+        /// The repository's name.
         name: String,
-        /// Which.
+        /// The upload's id.
         upload: String,
     },
     /// `/v2/<name>/referrers/<digest>`
     Referrers {
-        /// In which repository.
+        /// The repository's name.
         name: String,
-        /// To what.
+        /// The digest of the manifest whose referrers are listed.
         digest: String,
     },
 }
@@ -52,14 +50,12 @@ pub enum RegistryRoute {
 /// A tag or a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reference {
-    /// A name that leads to a manifest.
     Tag(String),
-    /// The manifest itself.
     Digest(String),
 }
 
 impl RegistryRoute {
-    /// From the path.
+    /// Parses a request path.
     pub fn parse(path: &str) -> Result<Self, OciError> {
         let unknown = || OciError::new(Code::Unsupported, format!("there is no {path} in the registry"));
         if path == "/v2" || path == "/v2/" {
@@ -86,7 +82,7 @@ impl RegistryRoute {
 }
 
 impl Reference {
-    /// From a path's last word.
+    /// Parses the last segment of a manifest path as a tag or a digest.
     pub fn parse(text: &str) -> Result<Self, OciError> {
         if text.contains(':') || text.contains('%') {
             return parse_digest(text).map(Self::Digest);
@@ -110,7 +106,7 @@ fn parse_repository(name: &str) -> Result<String, OciError> {
     Err(OciError::new(Code::NameInvalid, format!("{name:?} is not the name of a repository: {why}")))
 }
 
-/// A digest as it stands in a path; the colon may be escaped.
+/// Parses a SHA-256 digest from a path segment. The colon may be percent-encoded.
 pub fn parse_digest(text: &str) -> Result<String, OciError> {
     let text = text.replace("%3A", ":").replace("%3a", ":");
     let hex = text.strip_prefix("sha256:").unwrap_or_default();

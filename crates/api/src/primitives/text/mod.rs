@@ -119,7 +119,7 @@ fn without_value(message: &str) -> String {
     shortened.map_or_else(|| message.to_owned(), |(found, expected)| format!("{found}, expected {expected}"))
 }
 
-/// Makes a UTF-16 code unit of two bytes, in the file's byte order.
+/// Converts two bytes to a UTF-16 code unit, in the file's byte order.
 type ReadUnit = fn([u8; 2]) -> u16;
 
 enum Encoding {

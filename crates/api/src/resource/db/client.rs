@@ -18,12 +18,12 @@ pub enum DbClient {
     Job(Name),
     /// A container, or the containers of a managed service.
     Container(Name),
-    /// A name without its kind. The manager stores it as one of the others.
+    /// A name without a kind prefix. The manager resolves it to one of the other variants before storing it.
     Named(Name),
 }
 
 impl DbClient {
-    /// The name of its job, network, server or container.
+    /// Returns the name of the client's job, network, server or container.
     pub const fn name(&self) -> Option<&Name> {
         match self {
             Self::Cluster => None,

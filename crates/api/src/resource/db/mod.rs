@@ -1,4 +1,4 @@
-//! Databases: an instance of MariaDB or PostgreSQL, with its users and perhaps a replica.
+//! The database resource: an instance of MariaDB or PostgreSQL, with its users and an optional replica.
 
 pub(crate) mod client;
 pub mod settings;
@@ -19,48 +19,50 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where the volume is in the container.
+/// The mount path of the data volume in the container.
 pub const DATA: &str = "/var/lib/database";
-/// Longest name of a user or database: MySQL's limit for users.
+/// The maximum length of a user or database name, which is MySQL's limit for user names.
 const NAME_MAX: usize = 32;
-/// Users and databases of the engines themselves.
+/// The user and database names that the engines reserve.
 const RESERVED: [&str; 10] =
     ["root", "mysql", "sys", "information_schema", "performance_schema", "postgres", "template0", "template1", "public", "none"];
-/// Most users, and most allowed ranges, of an instance.
+/// The maximum number of users, of allowed ranges and of named clients per instance.
 const ENTRIES_MAX: usize = 256;
 
-/// An instance of a database engine. Its data is in a volume of its name on its server, which outlives it.
+/// An instance of a database engine. Its data is in a volume on its server that is named after the instance and outlives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Db {
     /// The engine.
     pub engine: Engine,
-    /// The server of the primary. It changes only to that of the replica, which promotes the replica.
+    /// The server of the primary. It can be changed only to the replica's server, which promotes the replica.
     pub server: Name,
     /// The server of a read-only replica.
     #[serde(default)]
     pub replica: Option<Name>,
-    /// An image of the engine, based on Debian, Ubuntu or Alpine. A change starts an upgrade, and shows here when that is done.
+    /// The engine's image, based on Debian, Ubuntu or Alpine. A change starts an upgrade, and appears in this field when the
+    /// upgrade is done.
     pub image: ImageRef,
     /// Addresses that clients may connect from. Default: the container subnets of its servers.
     #[serde(default)]
     pub allow: Vec<Ipv4Net>,
-    /// Further clients: `job:NAME`, `container:NAME`, `network:NAME`, `server:NAME` or `cluster`. With one, `allow` has no default.
+    /// Additional clients: `job:NAME`, `container:NAME`, `network:NAME`, `server:NAME` or `cluster`. If any is set, `allow` has
+    /// no default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub clients: Vec<super::DbClient>,
-    /// Its databases. One that is left out keeps its data.
+    /// The instance's databases. Removing one from this list does not delete its data.
     #[serde(default)]
     pub databases: BTreeSet<String>,
-    /// Its users by name.
+    /// The instance's users, by name.
     #[serde(default)]
     pub users: BTreeMap<String, Account>,
-    /// What the password of replicas is derived from.
+    /// The secret from which the replication password is derived.
     pub replication: Secret,
-    /// Ports of the primary's server that lead to it.
+    /// The ports that are published on the primary's server.
     #[serde(default)]
     pub publish: Vec<PublishedPort>,
-    /// The primary is shut down.
+    /// Whether the primary is shut down.
     #[serde(default)]
     pub stopped: bool,
     /// Engine settings by their lower-case names. The engine checks them before they are used.
@@ -69,31 +71,31 @@ pub struct Db {
     /// The memory and CPU limits of the primary, and of the replica.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
-    /// TLS for its connections. Default: off.
+    /// The TLS settings for connections. Default: off.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls: DbTls,
-    /// The state of its upgrades.
+    /// The state of the instance's upgrades.
     #[serde(default, skip_serializing_if = "is_default")]
     pub upgrades: Upgrades,
-    /// Kept by the manager.
+    /// Placement times and restart counters. The manager maintains them.
     #[serde(default)]
     pub history: History,
 }
 
-/// When the containers of an instance began.
+/// The placement times and restart counters of a database instance's containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DbHistory")]
 pub struct History {
-    /// The primary is on its server since then.
+    /// When the primary was placed on its current server.
     pub primary: Timestamp,
-    /// The replica is on its server since then. Older data there is set aside.
+    /// When the replica was placed on its current server. Older data on that server is moved aside.
     pub replica: Timestamp,
-    /// Changes of the image.
+    /// The number of image changes.
     pub upgrades: u32,
-    /// Restarts for settings that the engine cannot reload.
+    /// The number of restarts for settings that the engine cannot reload.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
-    /// Restarts of the primary alone, between the phases of upgrades.
+    /// The number of restarts of only the primary, between upgrade phases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary_restarts: u32,
 }
@@ -102,15 +104,15 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A user.
+/// A database user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Account {
-    /// Databases in which the user may do everything.
+    /// The databases in which the user has all privileges.
     pub databases: BTreeSet<String>,
-    /// Left out in a change, it stays as it was.
+    /// The user's password. If an update omits it, the current one is kept.
     pub password: Secret,
-    /// The password was generated, and can be shown once.
+    /// Whether the password was generated and has not been shown yet. It can be shown once.
     #[serde(default)]
     pub unseen: bool,
 }
@@ -127,7 +129,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// As people type it.
+    /// Returns the name that users type.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Mysql => "mysql",
@@ -135,7 +137,7 @@ impl Engine {
         }
     }
 
-    /// The port it listens on.
+    /// Returns the engine's listening port.
     pub const fn port(self) -> u16 {
         match self {
             Self::Mysql => 3306,
@@ -145,13 +147,13 @@ impl Engine {
 }
 
 impl Db {
-    /// Its allowed ranges and clients, as users type them.
+    /// Returns the allowed ranges and clients, as users type them.
     pub fn allowed(&self) -> Vec<String> {
         self.allow.iter().map(ToString::to_string).chain(self.clients.iter().map(ToString::to_string)).collect()
     }
 }
 
-/// Names go into SQL and file names, so they have only characters that mean nothing there.
+/// Validates a user or database name. Names appear in SQL and file names, so only characters that are safe in both are allowed.
 fn validate_name(what: &str, name: &str) -> Option<String> {
     let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_-".contains(&b));
     if !is_plain || name.len() > NAME_MAX || !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {

@@ -12,11 +12,11 @@ pub type Settings = BTreeMap<String, String>;
 /// The MariaDB setting that decides how the names of tables are stored. It cannot change once there are tables.
 pub const TABLE_NAME_CASE: &str = "lower_case_table_names";
 
-/// The smallest memory limit that holds either engine with its default buffers.
+/// The smallest memory limit that is enough for either engine with its default buffers.
 const MEMORY_MIN: Bytes = Bytes(256 << 20);
-/// The smallest CPU limit at which an engine starts and answers its health check in time.
+/// The smallest CPU limit at which an engine starts and passes its health check in time.
 const CPU_MIN: Cpu = Cpu(100);
-/// The most settings of an instance.
+/// The maximum number of settings per instance.
 const SETTINGS_MAX: usize = 200;
 /// The longest name of a setting, in bytes.
 const NAME_MAX: usize = 100;
@@ -47,7 +47,7 @@ const MYSQL_RESERVED: [(&str, &str); 5] = [
     (STATEMENTS, "transaction_read_only tx_read_only"),
 ];
 
-/// The same for PostgreSQL.
+/// PostgreSQL's settings that users cannot set, by reason. A name that ends in `*` is a prefix.
 const POSTGRESQL_RESERVED: [(&str, &str); 5] = [
     (STORAGE, "config_file data_directory external_pid_file include include_dir include_if_exists"),
     (ACCESS, "hba_file ident_file listen_addresses password_encryption port unix_socket_*"),
@@ -60,10 +60,10 @@ const POSTGRESQL_RESERVED: [(&str, &str); 5] = [
     (STATEMENTS, "default_transaction_read_only standard_conforming_strings transaction_read_only"),
 ];
 
-/// PostgreSQL's settings whose lower values leave no room for a replica and its first copy.
+/// The minimum values of the PostgreSQL settings that a replica and its initial copy depend on.
 const POSTGRESQL_MINIMA: [(&str, i64); 2] = [("max_replication_slots", 2), ("max_wal_senders", 3)];
 
-/// What each container of an instance may use.
+/// The resource limits of each container of a database instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "DbLimits")]
@@ -81,13 +81,13 @@ pub fn canonical_name(name: &str) -> String {
     name.trim().trim_start_matches("--").to_ascii_lowercase().replace('-', "_")
 }
 
-/// The text from which the container's script reads the memory limit and the settings.
+/// Renders the memory limit and the settings in the format that the container's script reads.
 pub fn render(settings: &Settings, limits: Limits) -> String {
     let memory = limits.memory.map(|memory| format!("#memory={}\n", memory.0));
     memory.into_iter().chain(settings.iter().map(|(name, value)| format!("{name}={value}\n"))).collect()
 }
 
-/// Everything that is wrong with the settings and limits, as far as it is known without the engine.
+/// Returns the validation errors in the settings and limits that can be detected without the engine.
 pub(super) fn validate(db: &Db) -> Vec<String> {
     let mut out: Vec<String> = db.settings.iter().filter_map(|(name, value)| validate_one(db.engine, name, value)).collect();
     if db.settings.len() > SETTINGS_MAX {

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// The most additional names in a certificate.
+/// The maximum number of additional names in a certificate.
 const NAMES_MAX: usize = 32;
 /// The longest host name, in bytes (RFC 1035).
 const HOST_MAX: usize = 253;
@@ -45,19 +45,19 @@ pub struct DbTls {
     /// Whether clients use TLS.
     #[serde(default)]
     pub mode: TlsMode,
-    /// Host names and IP addresses that the issued certificate has besides the instance's own names.
+    /// Host names and IP addresses to include in the issued certificate, in addition to the instance's own names.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub names: BTreeSet<String>,
     /// The user's certificate, which is served instead of the issued one. Roost does not renew it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub custom: Option<Tls>,
-    /// In a change: issue a new certificate now. It is not stored.
+    /// Set in an update to issue a new certificate immediately. It is not stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub renew: bool,
-    /// The instance's certificate authority. Kept by the manager.
+    /// The instance's certificate authority. The manager maintains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<Tls>,
-    /// The certificate from that authority. Kept and renewed by the manager.
+    /// The certificate issued by the instance's authority. The manager maintains and renews it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued: Option<Tls>,
 }

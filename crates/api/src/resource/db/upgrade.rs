@@ -5,18 +5,19 @@ use crate::{Timestamp, spec::ImageRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The upgrades of an instance. A change of the instance's `image` starts one, and `image` changes when it is done.
+/// The upgrade state of a database instance. Changing the instance's `image` starts an upgrade, and the stored `image` changes
+/// when it is done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "DbUpgrades")]
 pub struct Upgrades {
-    /// The running or latest upgrade. Kept by the manager.
+    /// The running or most recent upgrade. The manager maintains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Upgrade>,
-    /// The state before the latest major upgrade, while its data is in the volume. Kept by the manager.
+    /// The state before the most recent major upgrade, for as long as the old data is in the volume. The manager maintains it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Previous>,
-    /// In a change: what to do about an upgrade. It is not stored.
+    /// Set in an update to cancel, roll back or finalise an upgrade. It is not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<UpgradeAction>,
 }
@@ -29,20 +30,20 @@ impl Upgrades {
     }
 }
 
-/// One upgrade.
+/// One upgrade of a database instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DbUpgrade")]
 pub struct Upgrade {
-    /// When it began. This also identifies its directories in the volume.
+    /// When the upgrade started. This time also identifies the upgrade's directories in the volume.
     pub started: Timestamp,
-    /// The image that it leads to.
+    /// The target image.
     pub image: ImageRef,
-    /// How far it is.
+    /// The upgrade's current phase.
     pub phase: UpgradePhase,
-    /// Whether it changes the major version, and so works on a copy of the data.
+    /// Whether the upgrade changes the major version, and therefore works on a copy of the data.
     #[serde(default)]
     pub major: bool,
-    /// Settings that it adds to keep defaults of the old version.
+    /// Settings that the upgrade adds to preserve the old version's defaults.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
     /// The current step, or the reason for the failure. It may have several lines.
@@ -55,7 +56,7 @@ pub struct Upgrade {
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DbUpgradePhase")]
 pub enum UpgradePhase {
-    /// The new engine checks its version, the settings and the disk space. The instance serves.
+    /// The new engine checks its version, the settings and the disk space. The instance still accepts clients.
     Checking,
     /// The primary accepts no clients while a copy of its data is converted.
     Converting,
@@ -86,20 +87,20 @@ impl UpgradePhase {
     }
 }
 
-/// What a rollback goes back to.
+/// The state that a rollback of a major upgrade restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DbPrevious")]
 pub struct Previous {
-    /// When the upgrade began.
+    /// When the upgrade started.
     pub upgraded: Timestamp,
-    /// The image before it.
+    /// The image before the upgrade.
     pub image: ImageRef,
-    /// The settings before it.
+    /// The settings before the upgrade.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
 }
 
-/// Requests about an upgrade.
+/// An action on a database upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "DbUpgradeAction")]

@@ -17,22 +17,22 @@ const PATH_MAX: usize = 1_024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Backend {
-    /// Its name in statistics.
+    /// The backend's name in statistics.
     pub label: Option<Name>,
-    /// Where it is.
+    /// The backend's address, host name, service or job.
     pub place: BackendTarget,
-    /// Its share of the requests, 1 to 100.
+    /// The backend's share of requests, from 1 to 100.
     pub weight: u8,
-    /// The protocol that it speaks.
+    /// The protocol used to connect to the backend.
     pub scheme: Scheme,
-    /// The path that replaces the path of its site. None: requests reach it unchanged.
+    /// The path that replaces the site's path in requests. If `None`, requests are forwarded unchanged.
     pub path: Option<String>,
 }
 
-/// The protocol that a backend speaks.
+/// The protocol used to connect to a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scheme {
-    /// HTTP/1.1, or whatever a TCP or UDP balancer passes on.
+    /// HTTP/1.1, or the raw traffic that a TCP or UDP load balancer forwards.
     #[default]
     Http,
     /// HTTP/1.1 over TLS.
@@ -44,7 +44,7 @@ pub enum Scheme {
 }
 
 impl Scheme {
-    /// The word before `://`.
+    /// Returns the URL scheme, without `://`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Http => "http",
@@ -59,7 +59,7 @@ impl Scheme {
         matches!(self, Self::Https | Self::Grpcs)
     }
 
-    /// Whether the backend speaks HTTP/2.
+    /// Whether the backend uses gRPC, and therefore HTTP/2.
     pub const fn is_grpc(self) -> bool {
         matches!(self, Self::Grpc | Self::Grpcs)
     }
@@ -75,28 +75,30 @@ impl FromStr for Scheme {
     }
 }
 
-/// Where a backend is.
+/// The destination of a backend.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackendTarget {
-    /// At a fixed address.
+    /// A fixed address.
     Address(SocketAddrV4),
-    /// Behind a name: `wordpress.app`, `minio.consul`, `example.org`.
+    /// A host name, such as `wordpress.app`, `minio.consul` or `example.org`, and a port.
     Host(String, u16),
-    /// At every healthy instance of a service. Default port: the service's.
+    /// Every healthy instance of a service. The port defaults to the service's port.
     Service(Name, Option<u16>),
-    /// At every healthy instance of a job. Default port: that of its first service, else its first published one, else 80.
+    /// Every healthy instance of a job. The default port is that of the job's first service, then its first published port,
+    /// then 80.
     Job(Name, Option<u16>),
 }
 
 impl Backend {
-    /// Whether a person who types this text means this backend: its name or its place is enough.
+    /// Whether the user's `text` refers to this backend, by either its label or its destination.
     pub fn matches(&self, text: &str) -> bool {
         self.label.as_ref().is_some_and(|label| label.as_str() == text)
             || text.parse::<Self>().is_ok_and(|other| other.place == self.place)
     }
 }
 
-/// Whether a part of a URL has only characters that mean nothing in a configuration file.
+/// Whether a part of a URL contains only characters that are safe in a configuration file. `more` lists additional allowed
+/// characters.
 pub(crate) fn is_plain(text: &str, more: &str) -> bool {
     let is_fine = |c: char| c.is_ascii_alphanumeric() || "/-._~".contains(c) || more.contains(c);
     (1..=PATH_MAX).contains(&text.len()) && text.chars().all(is_fine)
@@ -115,7 +117,7 @@ fn parse_target(host: &str, port: u16) -> Option<BackendTarget> {
     if host.bytes().all(|b| b.is_ascii_digit() || b == b'.') {
         let address = SocketAddrV4::new(host.parse().ok()?, port);
         let ip = address.ip();
-        // The first two would be the balancer itself, with its administration port.
+        // A loopback or unspecified address would reach the load balancer itself, including its administration port.
         return (!ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast()).then_some(BackendTarget::Address(address));
     }
     let is_name = host.len() <= HOST_MAX && host.split('.').all(|label| label.parse::<Name>().is_ok());

@@ -1,4 +1,4 @@
-//! Certificates of sites and load balancers: brought along, or issued by a CA that speaks ACME (RFC 8555).
+//! Certificates of sites and load balancers: supplied by the user, or issued by a CA through ACME (RFC 8555).
 
 use crate::{Name, Timestamp, resource::Secret, spec::validate};
 use base64::{
@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The directory of Let's Encrypt.
+/// The ACME directory URL of Let's Encrypt.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// A certificate with its key.
@@ -18,26 +18,27 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 pub struct Tls {
     /// The certificate and its intermediates, PEM, in any order. The text may contain the key, which the manager moves to `key`.
     pub certificate: Arc<str>,
-    /// The key, PEM or DER. Left out in a change, it stays as it was.
+    /// The private key, PEM or DER. If an update omits it, the current one is kept.
     #[serde(default)]
     pub key: Secret,
 }
 
-/// How a certificate is ordered and renewed.
+/// The ACME settings with which a certificate is ordered and renewed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Acme {
-    /// The contact of the account.
+    /// The contact address of the ACME account.
     pub email: String,
-    /// The directory of the CA.
+    /// The CA's ACME directory URL.
     pub url: String,
-    /// The root that the directory's own HTTPS is verified with, PEM. Default: the roots of the manager's machine.
+    /// The root certificate that verifies the directory's HTTPS connection, as PEM. Default: the trusted roots of the manager's
+    /// machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<Arc<str>>,
-    /// Prove the name by DNS-01 instead of HTTP-01.
+    /// Use the DNS-01 challenge instead of HTTP-01.
     #[serde(default)]
     pub dns: bool,
-    /// A greater number repeats a failed order at once.
+    /// A retry counter. Increasing it repeats a failed order immediately.
     #[serde(default)]
     pub attempt: u64,
     /// The external account binding, for a CA that requires one.
@@ -51,7 +52,7 @@ pub struct Acme {
 pub struct ExternalAccount {
     /// The key identifier from the CA.
     pub key_id: String,
-    /// The HMAC key as the text that the CA gave, which is itself Base64 or Base64url. Left out in a change, it stays as it was.
+    /// The HMAC key as the CA provides it, which is Base64 or Base64url text. If an update omits it, the current one is kept.
     #[serde(default)]
     pub hmac_key: Secret,
 }
@@ -91,19 +92,19 @@ impl ExternalAccount {
     }
 }
 
-/// A host name, and where its certificate comes from.
+/// A host name that a site or load balancer serves, and the source of its certificate.
 #[derive(Clone, Copy)]
 pub struct Frontend<'a> {
-    /// None: a load balancer that answers for any name.
+    /// The host name, or `None` for a load balancer that accepts any name.
     pub host: Option<&'a str>,
-    /// A certificate that was brought along. With `acme` it is served until the CA has issued one.
+    /// A certificate that the user supplied. If `acme` is set, it is served until the CA has issued one.
     pub tls: Option<&'a Tls>,
-    /// The CA that issues one.
+    /// The ACME CA that issues the certificate.
     pub acme: Option<&'a Acme>,
 }
 
 impl Frontend<'_> {
-    /// Everything that is wrong with it, a sentence each.
+    /// Returns all validation errors, one message each.
     pub fn validate(&self) -> Vec<String> {
         let bare = self.host.map(|host| host.strip_prefix("*.").unwrap_or(host).to_owned());
         let mut out = validate::hosts(bare.as_slice(), "");
@@ -114,13 +115,13 @@ impl Frontend<'_> {
         out
     }
 
-    /// Whether it answers for this host name.
+    /// Whether the frontend's host name, which may be a wildcard, matches `host`.
     pub fn matches_host(&self, host: &str) -> bool {
         self.host.is_some_and(|own| own == host || own.strip_prefix('*').is_some_and(|rest| host.ends_with(rest)))
     }
 }
 
-/// A host name is a part of file names, and has to fit a hash bucket of Nginx.
+/// The maximum length of a site's host name. The name is used in file names and must fit in an Nginx hash bucket.
 const HOST_MAX: usize = 200;
 
 impl Acme {
@@ -129,7 +130,8 @@ impl Acme {
         self.eab.as_ref().map(|eab| eab.key_id.as_str())
     }
 
-    /// The HMAC key, for [`super::Noun::secrets`]. Its label has the key identifier, so another identifier needs a key of its own.
+    /// Returns the HMAC key for [`super::Resource::secrets`]. Its label contains the key identifier, so a new identifier requires
+    /// a new key.
     pub(crate) fn secret(&mut self, owner: &str) -> Option<(String, &mut Secret)> {
         self.eab.as_mut().map(|eab| (format!("the HMAC key of external account {} for {owner}", eab.key_id), &mut eab.hmac_key))
     }
@@ -147,22 +149,22 @@ impl Acme {
     }
 }
 
-/// What the manager has ordered for one host name. Every site and load balancer of that name shares it.
+/// The state of the ACME orders for one host name. All sites and load balancers with that name share it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// Thumbprint of the account's key: all that a web server needs to answer any HTTP-01 challenge (RFC 8555, 8.1).
+    /// The thumbprint of the account's key. A web server needs nothing else to answer any HTTP-01 challenge (RFC 8555, 8.1).
     pub thumbprint: Option<String>,
     /// The latest certificate.
     pub tls: Option<Tls>,
     /// When that certificate expires.
     pub expires: Option<Timestamp>,
-    /// The directory that was asked last.
+    /// The ACME directory URL of the last order.
     pub url: String,
     /// The [`Acme::attempt`] of the last order.
     pub attempt: u64,
     /// When the next order is due.
     pub due: Timestamp,
-    /// Orders that failed in a row.
+    /// The number of consecutive failed orders.
     pub failures: u32,
     /// Why the last order failed.
     pub error: Option<String>,
@@ -172,15 +174,15 @@ pub struct Issued {
     /// When the manager received the certificate. Older releases did not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received: Option<Timestamp>,
-    /// The renewal window in which `due` was chosen. None: the CA has suggested none.
+    /// The renewal window in which `due` was chosen, or `None` if the CA suggested none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<RenewalWindow>,
-    /// Certificates in a row that were replaced on their first day.
+    /// The number of consecutive certificates that were replaced on their first day.
     #[serde(default)]
     pub early_renewals: u32,
 }
 
-/// The period in which a CA wants a certificate to be renewed (RFC 9773).
+/// The period in which the CA recommends renewing a certificate (RFC 9773).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewalWindow {
     /// The earliest time.
@@ -189,16 +191,16 @@ pub struct RenewalWindow {
     pub end: Timestamp,
 }
 
-/// A certificate as people see it.
+/// A certificate, as shown in lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateView {
     /// The host name; `*` for a load balancer without one.
     pub host: String,
-    /// The web server or load balancer that serves it.
+    /// The web server or load balancer that serves the certificate.
     pub served_by: Name,
-    /// When it expires. None: no certificate has been issued yet.
+    /// When the certificate expires. Absent if none has been issued yet.
     pub expires: Option<Timestamp>,
-    /// When it is ordered next. None: it was brought along, or an order is under way.
+    /// When the next order is due. Absent if the user supplied the certificate, or an order is in progress.
     pub renews: Option<Timestamp>,
     /// Why the last order failed.
     pub error: Option<String>,

@@ -9,12 +9,12 @@ use crate::{
 const SERVERS_MAX: usize = 64;
 
 impl Webserver {
-    /// Its servers, beginning with `server`.
+    /// Returns the web server's servers, starting with `server`.
     pub fn all_servers(&self) -> &[Name] {
         if self.servers.is_empty() { std::slice::from_ref(&self.server) } else { &self.servers }
     }
 
-    /// Replaces its servers and those of its floating IP. An empty list changes nothing.
+    /// Replaces the servers of the web server and of its floating IP. An empty list changes nothing.
     pub fn set_servers(&mut self, servers: &[Name]) {
         let Some(first) = servers.first() else { return };
         self.server = first.clone();
@@ -22,7 +22,7 @@ impl Webserver {
         self.vip.iter_mut().for_each(|vip| vip.servers = servers.to_vec());
     }
 
-    /// Everything that is wrong with its servers and its floating IP.
+    /// Returns the validation errors in the server list and the floating IP.
     pub(crate) fn validate_servers(&self) -> Vec<String> {
         let servers = self.all_servers();
         if servers.len() > SERVERS_MAX {
@@ -42,7 +42,8 @@ impl Webserver {
 }
 
 impl Spec {
-    /// The servers that each run a container of Nginx or HAProxy. Other kinds have none, and neither has a balancer that may move.
+    /// Returns the servers that each run one Nginx or HAProxy container for this resource. The list is empty for other kinds, and
+    /// for a load balancer that may move between servers.
     pub fn instance_servers(&self) -> &[Name] {
         match self {
             Self::Webserver(webserver) => webserver.all_servers(),
@@ -53,14 +54,14 @@ impl Spec {
 }
 
 impl ResourceContainer {
-    /// Whether there is nothing to wait for: it serves, or its server is lost.
+    /// Whether waiting for this container can end, because it is ready or its server is lost.
     pub fn is_ready_or_lost(&self) -> bool {
         self.serves || self.state == crate::view::InstanceState::Unknown
     }
 }
 
 impl RecordView {
-    /// Its containers, except those of keepalived.
+    /// Returns the resource's containers, except those that run keepalived.
     pub fn instances(&self) -> impl Iterator<Item = &ResourceContainer> {
         let is_keepalived = |runs: &ResourceContainer| {
             runs.server.as_ref().is_some_and(|server| runs.name.as_str() == format!("{}-vrrp-{server}", self.record.name))

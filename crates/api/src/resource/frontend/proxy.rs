@@ -8,29 +8,30 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-/// The default time after which a silent connection is closed.
+/// The default time after which an idle connection is closed.
 pub const IDLE_TIMEOUT: Span = Span::seconds(3_600);
 /// The default time that a backend has to accept a connection.
 pub const CONNECT_TIMEOUT: Span = Span::seconds(2);
 /// The longest idle timeout. HAProxy counts milliseconds in 31 bits.
 pub const IDLE_TIMEOUT_MAX: Span = Span::seconds(24 * 86_400);
-/// The longest connect timeout. The kernel stops repeating its SYN soon after it.
+/// The longest connect timeout. The kernel stops retransmitting its SYN soon after this time.
 const CONNECT_TIMEOUT_MAX: Span = Span::seconds(75);
-/// The shortest timeout. Anything shorter is a mistaken unit.
+/// The shortest timeout. A shorter value most likely has the wrong unit.
 const TIMEOUT_MIN: Span = Span::millis(100);
-/// The most trusted ranges. The large CDNs publish a few hundred.
+/// The maximum number of trusted ranges. The large CDNs publish a few hundred.
 const TRUSTED_MAX: usize = 1_000;
-/// The most header rules in one direction.
+/// The maximum number of header rules in one direction.
 const RULES_MAX: usize = 32;
-/// The most bytes that the rules of one direction add. HAProxy reserves room for them in each buffer.
+/// The maximum number of bytes that the header rules of one direction add. HAProxy reserves that space in each buffer.
 const RULE_BYTES_MAX: usize = 8_000;
 /// The longest header name in bytes, which has to fit a hash bucket of Nginx.
 const NAME_MAX: usize = 100;
-/// The most separators in the name of a request header. Nginx needs a line for each spelling with hyphens and underscores.
+/// The maximum number of separators in a request header's name. Nginx needs one line for each spelling with hyphens and
+/// underscores.
 const SEPARATORS_MAX: usize = 7;
-/// The longest header value in bytes. After escaping, it has to fit the 4 kB that Nginx reads as one word.
+/// The longest header value in bytes. After escaping, it must fit in the 4 kB that Nginx reads as one token.
 const VALUE_MAX: usize = 2_000;
-/// The most dollar signs in a value. Each takes nine bytes of that word.
+/// The maximum number of dollar signs in a header value. Each takes nine bytes after escaping for Nginx.
 const DOLLARS_MAX: usize = 10;
 /// The largest CA file in bytes. The bundle of all public CAs has about 230 kB.
 const CA_MAX: usize = 512 * 1_024;
@@ -42,7 +43,7 @@ const NGINX_FIXED_HEADERS: [&str; 2] = ["date", "server"];
 /// Header values by name. A name without a value removes the header.
 pub type HeaderRules = BTreeMap<String, Option<String>>;
 
-/// How requests and responses pass a site or a load balancer.
+/// The options for proxying requests and responses through a site or a load balancer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "ProxyOptions")]
@@ -53,13 +54,13 @@ pub struct HttpOptions {
     /// Headers that replace those of the backend. Null removes a header.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub response_headers: HeaderRules,
-    /// How long a client or a backend may be silent. Default: one hour.
+    /// How long a client or backend connection may be idle. Default: one hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout: Option<Span>,
     /// How long a backend may take to accept a connection. Default: two seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connect_timeout: Option<Span>,
-    /// Senders whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+    /// The proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxies: Vec<IpNet>,
     /// The CA certificates that TLS backends are verified with, PEM. Default: backends are not verified.
@@ -70,12 +71,12 @@ pub struct HttpOptions {
     pub backend_name: Option<String>,
 }
 
-/// What the options are applied to.
+/// The site or load balancer that a set of options is validated for.
 #[derive(Clone, Copy)]
 pub struct ProxyContext<'a> {
     /// The host name of the site or balancer.
     pub host: Option<&'a str>,
-    /// The protocol of the backends. None: there is no backend yet.
+    /// The protocol of the backends, or `None` if there is no backend yet.
     pub scheme: Option<Scheme>,
     /// Whether the engine is Nginx.
     pub nginx: bool,
@@ -87,7 +88,8 @@ impl HttpOptions {
         *self == Self::default()
     }
 
-    /// The options in force for a path: its own on top of those of its host. TLS options describe one backend, and are not inherited.
+    /// Returns a path's effective options: its own, merged over those of its host. TLS options describe one backend and are not
+    /// inherited.
     #[must_use]
     pub fn inheriting(&self, host: &Self) -> Self {
         let merged = |own: &HeaderRules, host: &HeaderRules| {
@@ -115,7 +117,7 @@ impl HttpOptions {
         [self.backend_name.as_deref(), dns_name, header, host].into_iter().flatten().find(|name| is_server_name(name))
     }
 
-    /// Everything that is wrong with the options, a sentence each.
+    /// Returns all validation errors, one message each.
     pub fn validate(&self, usage: ProxyContext<'_>) -> Vec<String> {
         let mut out = validate_header_rules(&self.request_headers, "request");
         out.extend(validate_header_rules(&self.response_headers, "response"));
@@ -157,13 +159,14 @@ impl HttpOptions {
     }
 }
 
-/// Adds a rule, in the place of any rule for another spelling of the name.
+/// Adds a header rule, replacing any rule for another spelling of the same name.
 pub fn set_rule(rules: &mut HeaderRules, name: &str, value: Option<String>) {
     rules.retain(|known, _| canonical(known) != canonical(name));
     rules.insert(name.to_owned(), value);
 }
 
-/// A header name in lower case with hyphens. CGI, PHP and WSGI apps cannot tell names with the same canonical form apart.
+/// Returns a header name in lower case with hyphens. CGI, PHP and WSGI apps cannot distinguish names with the same canonical
+/// form.
 pub fn canonical(name: &str) -> String {
     name.to_ascii_lowercase().replace('_', "-")
 }
@@ -176,12 +179,12 @@ pub fn parse_trusted_range(text: &str) -> Result<IpNet> {
     })
 }
 
-/// The complaint about a list of trusted proxies, if there is one.
+/// Returns an error message if there are too many trusted proxy ranges.
 pub fn validate_trusted_proxies(ranges: &[IpNet]) -> Option<String> {
     (ranges.len() > TRUSTED_MAX).then(|| format!("at most {TRUSTED_MAX} ranges of proxies can be trusted, not {}", ranges.len()))
 }
 
-/// Each certificate of a text as a clean PEM block. None: the text has no certificate, or a damaged one.
+/// Extracts each certificate in `text` as a normalised PEM block. Returns `None` if there is no certificate, or a damaged one.
 pub fn pem_certificates(text: &str) -> Option<Vec<String>> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
@@ -195,7 +198,7 @@ pub fn pem_certificates(text: &str) -> Option<Vec<String>> {
     text.split(BEGIN).skip(1).map(block).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
 }
 
-/// Whether the text is a DNS name. SNI has no addresses, and Nginx verifies none.
+/// Whether the text is a DNS name. SNI does not allow IP addresses, and Nginx cannot verify them.
 fn is_server_name(name: &str) -> bool {
     const DNS_NAME_MAX: usize = 253;
     name.len() <= DNS_NAME_MAX && name.split('.').all(is_token) && name.parse::<IpAddr>().is_err()
@@ -205,7 +208,7 @@ fn is_token(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }
 
-/// Values may be credentials, so no complaint quotes one.
+/// Validates the header rules of one direction. Values may be credentials, so no error message quotes one.
 fn validate_header_rules(rules: &HeaderRules, direction: &str) -> Vec<String> {
     if rules.len() > RULES_MAX {
         return vec![format!("at most {RULES_MAX} {direction} headers can be set or removed")];

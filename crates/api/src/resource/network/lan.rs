@@ -1,4 +1,4 @@
-//! A network on a physical interface of the servers: its containers are hosts of that LAN.
+//! Networks on a physical interface of the servers. Their containers are hosts on that LAN.
 
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
@@ -9,12 +9,12 @@ use std::net::Ipv4Addr;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Lan {
-    /// The interface that each of its servers has on the LAN.
+    /// The name of the LAN interface on each of the network's servers.
     pub interface: String,
     /// The LAN's router. Default: the first address of the subnet.
     #[serde(default)]
     pub gateway: Option<Ipv4Addr>,
-    /// Addresses that containers get unless they ask for one. Default: the whole subnet.
+    /// The range from which containers get addresses, unless they request a specific one. Default: the whole subnet.
     #[serde(default)]
     pub ip_range: Option<Ipv4Net>,
 }
@@ -25,7 +25,7 @@ impl Lan {
         self.gateway.unwrap_or_else(|| Ipv4Addr::from(u32::from(subnet.network()).saturating_add(1)))
     }
 
-    /// Everything that is wrong with it, a sentence each.
+    /// Returns all validation errors, one message each.
     pub fn validate(&self, subnet: Option<Ipv4Net>) -> Vec<String> {
         let (name, mut out) = (&self.interface, Vec::new());
         let is_name =

@@ -1,4 +1,4 @@
-//! Networks that people make beside the cluster's own: who is in one reaches the others in it, and nobody else does.
+//! The network resource: an isolated network in addition to the cluster's default one. Only its members can reach each other.
 
 mod lan;
 
@@ -18,47 +18,47 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
-/// The network that every container is in unless something else is said. It has no record: it comes with the cluster.
+/// The name of the default network, which containers join unless configured otherwise. It is built in and has no record.
 pub const DEFAULT: &str = "default";
-/// Prefixes of a subnet that all its servers have.
+/// The allowed prefix lengths of a subnet that all of a network's servers share.
 const SHARED_PREFIX_LENS: RangeInclusive<u8> = 12..=29;
-/// Containers have addresses in its beginning, of this prefix at least: each server lists every address that a container can have there, so
-/// there are 4,093 at most.
+/// The shortest prefix from which containers get addresses, at the start of a shared subnet. Each server lists every possible
+/// container address, so the range is limited to 4,093 addresses.
 const MIN_ALLOCATION_PREFIX_LEN: u8 = 20;
-/// Prefixes of a subnet that is cut into slices.
+/// The allowed prefix lengths of a subnet that is divided into one slice per server.
 const SLICED_PREFIX_LENS: RangeInclusive<u8> = 12..=26;
-/// Every IPv4 host passes packets of 576 bytes (RFC 791), and no device here has longer ones than 65,535.
+/// The allowed MTU range. Every IPv4 host accepts packets of 576 bytes (RFC 791), and no device in use supports more than 65,535.
 const MTU_RANGE: RangeInclusive<u32> = 576..=65_535;
 
-/// A network that containers are in beside the cluster's own, or instead of it.
+/// A network that containers join in addition to the default network, or instead of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Network {
-    /// How its servers are connected.
+    /// How the network's servers are connected.
     #[serde(rename = "type", default)]
     pub kind: NetworkType,
-    /// Addresses of its containers; the next free ones when absent. They never change.
+    /// The subnet of the network's containers. Default: the next free one. It cannot be changed.
     #[serde(default)]
     pub subnet: Option<Ipv4Net>,
-    /// Its containers have IPv6 addresses too.
+    /// Whether containers also get IPv6 addresses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ipv6: bool,
-    /// Its IPv6 subnet; with `ipv6`, a free unique local one when absent. It never changes.
+    /// The IPv6 subnet. With `ipv6`, the default is a free unique local subnet. It cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subnet6: Option<Prefix>,
-    /// Servers that it is on. Default: all.
+    /// The servers that the network spans. Default: all.
     #[serde(default)]
     pub servers: Vec<Name>,
-    /// Longest packet in bytes; found out when absent.
+    /// The MTU in bytes. Detected automatically when absent.
     #[serde(default)]
     pub mtu: Option<u32>,
-    /// For the type `bgp`: who is told of its routes.
+    /// For the type `bgp`: the settings for announcing routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bgp: Option<Bgp>,
-    /// For the type `bridge`: the physical LAN that its containers are on. It never changes.
+    /// For the type `bridge`: the physical LAN that the containers are on. It cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lan: Option<Lan>,
-    /// Its number in the cluster, which the manager chooses: names its links, and its packets between servers.
+    /// The network's number, which the manager assigns. It identifies the network's interfaces and its packets between servers.
     #[serde(default)]
     pub number: u32,
 }
@@ -70,19 +70,20 @@ impl NetworkType {
 }
 
 impl Network {
-    /// Whether IPv6 is asked for.
+    /// Whether IPv6 is enabled.
     pub const fn has_ipv6(&self) -> bool {
         self.ipv6 || self.subnet6.is_some()
     }
 
-    /// Whether it is on a server.
+    /// Whether the network spans this server.
     pub fn is_on(&self, server: &Name) -> bool {
         self.servers.is_empty() || self.servers.contains(server)
     }
 
-    /// Addresses of its containers on the server with this number: all, or a slice. None: the subnet has no slice for it.
+    /// Returns the address range for containers on the server with this number: the shared range, or the server's slice. Returns
+    /// `None` if the subnet has no slice for that server.
     ///
-    /// Half of the bits that a subnet leaves free count the slices, the other half the containers in one.
+    /// Half of the subnet's host bits number the slices, and the other half the containers within a slice.
     pub fn server_subnet(&self, server: u16) -> Option<Ipv4Net> {
         let subnet = self.subnet?;
         if self.lan.is_some() {
@@ -96,7 +97,8 @@ impl Network {
     }
 }
 
-/// What stands against giving these addresses to containers: RFC 6890 reserves some of them. A server that routed them would cut itself off.
+/// Returns an error message if the subnet overlaps a range reserved by RFC 6890. A server that routed such a range to containers
+/// would cut itself off.
 pub fn reserved_range_error(subnet: Ipv4Net) -> Option<String> {
     let mut all = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"].into_iter().filter_map(|text| text.parse().ok());
     let found = all.find(|range: &Ipv4Net| range.contains(&subnet) || subnet.contains(range))?;

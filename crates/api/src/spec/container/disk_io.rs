@@ -1,50 +1,50 @@
-//! How much a container may read from and write to the disks of its server.
+//! Disk I/O limits of a container.
 
 use crate::spec::is_default;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Its share of the server's disks. What is absent is not limited.
+/// A container's disk I/O limits. An absent value means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Disks")]
 pub struct DiskIoLimits {
-    /// Its weight on every disk when others want it too: 10 to 1000. Default: that of all others.
+    /// The container's I/O weight on every disk under contention: 10 to 1000. Default: the same as for other containers.
     #[serde(skip_serializing_if = "is_default")]
     pub weight: Option<u16>,
-    /// What holds of one disk, by its path on the server: `/dev/sda`.
+    /// The limits for individual disks, by device path on the server, such as `/dev/sda`.
     #[serde(skip_serializing_if = "is_default")]
     pub each: BTreeMap<String, DeviceIoLimits>,
 }
 
-/// Its share of one disk.
+/// A container's I/O limits on one disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Disk")]
 pub struct DeviceIoLimits {
-    /// Its weight there: 10 to 1000.
+    /// The container's I/O weight on this disk: 10 to 1000.
     #[serde(skip_serializing_if = "is_default")]
     pub weight: Option<u16>,
-    /// Most bytes read in a second.
+    /// The maximum bytes read per second.
     #[serde(skip_serializing_if = "is_default")]
     pub read_bytes: Option<u64>,
-    /// Most bytes written in a second.
+    /// The maximum bytes written per second.
     #[serde(skip_serializing_if = "is_default")]
     pub write_bytes: Option<u64>,
-    /// Most reads in a second.
+    /// The maximum read operations per second.
     #[serde(skip_serializing_if = "is_default")]
     pub reads: Option<u64>,
-    /// Most writes in a second.
+    /// The maximum write operations per second.
     #[serde(skip_serializing_if = "is_default")]
     pub writes: Option<u64>,
 }
 
-/// Most disks that one container names.
+/// The maximum number of disks that one container may have limits for.
 const DISKS_MAX: usize = 256;
 
 impl DiskIoLimits {
-    /// What is wrong with it, a sentence each.
+    /// Returns one error message for each invalid limit.
     pub fn validate(&self) -> Vec<String> {
         let weights = self.weight.iter().chain(self.each.values().filter_map(|disk| disk.weight.as_ref()));
         let weights = weights.filter(|weight| !(10..=1000).contains(*weight));

@@ -1,58 +1,57 @@
-//! What is kept of what a container's program says.
+//! Log settings of a container.
 
 use crate::{primitives::quantity::Bytes, spec::is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How its log is kept. Default: three files of ten megabytes.
+/// A container's log settings. Default: three files of ten megabytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Logging {
-    /// Nothing is kept: only who is connected to the program hears it.
+    /// Disables the log. Only attached clients receive the program's output.
     #[serde(skip_serializing_if = "is_default")]
     pub off: bool,
-    /// A new file begins when the log's file would be larger than this. Default: 10M.
+    /// The size at which the log file is rotated. Default: 10M.
     #[serde(skip_serializing_if = "is_default")]
     pub file_size: Option<Bytes>,
-    /// So many files are kept, with the one that is written to. Default: 3.
+    /// The number of log files to keep, including the current one. Default: 3.
     #[serde(skip_serializing_if = "is_default")]
     pub files: Option<u32>,
-    /// Each line also goes to the journal of its server.
+    /// Whether each line is also sent to the server's journal.
     #[serde(skip_serializing_if = "is_default")]
     pub journald: bool,
-    /// Its identifier in the journal. It may contain `{{.Name}}`, `{{.ID}}`, `{{.FullID}}` and `{{.ImageName}}`. Default: its name.
+    /// The container's identifier in the journal. It may contain `{{.Name}}`, `{{.ID}}`, `{{.FullID}}` and `{{.ImageName}}`.
+    /// Default: the container's name.
     #[serde(skip_serializing_if = "is_default")]
     pub tag: Option<String>,
 }
 
 impl Logging {
-    /// Most files of one log: whoever reads it looks for all of them.
+    /// The maximum number of files per log. It is bounded because readers try to open every possible file.
     pub const FILES_MAX: u32 = 20;
-    /// Files that are kept when nothing is said.
     const DEFAULT_FILES: u32 = 3;
-    /// Largest file when nothing is said.
     const DEFAULT_FILE_SIZE: Bytes = Bytes(10 << 20);
-    /// Longest tag, in bytes.
+    /// The maximum length of a tag, in bytes.
     const TAG_MAX: usize = 256;
 
-    /// The tag of one instance.
+    /// Returns an instance's journal tag, with the placeholders filled in.
     pub fn render_tag(&self, name: &str, id: &str, image: &str) -> String {
         let fields = [("Name", name), ("ID", id), ("FullID", id), ("ImageName", image)];
         let tag = self.tag.as_deref().unwrap_or(name).replace("{{ ", "{{").replace(" }}", "}}");
         fields.iter().fold(tag, |tag, (field, value)| tag.replace(&["{{.", field, "}}"].concat(), value))
     }
 
-    /// Files that are kept.
+    /// Returns the number of log files to keep.
     pub fn files(&self) -> u32 {
         self.files.unwrap_or(Self::DEFAULT_FILES)
     }
 
-    /// Largest size of one.
+    /// Returns the maximum size of one log file.
     pub fn file_size(&self) -> Bytes {
         self.file_size.unwrap_or(Self::DEFAULT_FILE_SIZE)
     }
 
-    /// What is wrong with it, a sentence each.
+    /// Returns one error message for each invalid setting.
     pub fn validate(&self) -> Vec<String> {
         let files = self.files.filter(|files| !(1..=Self::FILES_MAX).contains(files));
         let files = files.map(|files| format!("a log of {files} files is not kept: use 1 to {}", Self::FILES_MAX));

@@ -1,5 +1,5 @@
-//! What a container may do beyond its own walls. Everything here that gives power over the server is named by [`Rights::powers`], so that a
-//! rule can forbid it.
+//! A container's privileges: capabilities, devices and security options. [`Privileges::dangerous_flags`] lists every setting here
+//! that gives control over the server, so that a policy can forbid it.
 
 use crate::{
     error::{Error, Result},
@@ -9,51 +9,51 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// Rights beyond those of a plain container, and rights taken from it.
+/// The privileges that are added to or dropped from a default container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Rights")]
 pub struct Privileges {
-    /// Every capability, every device, no system call filter, nothing hidden: root inside is root of the server. Of a whole system: root inside
-    /// is root of the server, but for what would change its clock, its modules and its labels, and for its devices.
+    /// Grants every capability and device, and disables the system call filter and path masking, so root in the container is root
+    /// on the server. A privileged system container still cannot change the server's clock, modules or security labels, or use
+    /// its devices.
     pub privileged: bool,
-    /// Capabilities beside the default ones: `NET_ADMIN`, `CAP_NET_ADMIN`, or `ALL`.
+    /// Capabilities to add to the default set: `NET_ADMIN`, `CAP_NET_ADMIN` or `ALL`.
     pub add: Vec<String>,
-    /// Capabilities taken away: `CHOWN`, or `ALL`.
+    /// Capabilities to drop: `CHOWN` or `ALL`.
     pub drop: Vec<String>,
-    /// Devices of the server.
+    /// The server's devices to expose in the container.
     pub devices: Vec<Device>,
-    /// Devices that it may use by their numbers, wherever it has their files from.
+    /// Device cgroup rules. They allow devices by number, wherever the device files come from.
     #[serde(skip_serializing_if = "is_default")]
     pub device_rules: Vec<DeviceRule>,
-    /// Devices by the names that descriptions on the server have for them (Container Device Interface): `nvidia.com/gpu=0`, or of whatever maker,
-    /// `gpu=all`.
+    /// Container Device Interface (CDI) devices, such as `nvidia.com/gpu=0`, or `gpu=all` for any vendor.
     #[serde(skip_serializing_if = "is_default")]
     pub described: Vec<String>,
-    /// Further groups of its user, by name or number.
+    /// Supplementary groups of the container's user, by name or number.
     pub groups: Vec<String>,
-    /// Programs of the image may give their callers more rights than these have (`sudo`, `ping` of some images). Default: they may not.
+    /// Allows programs to gain privileges, as `sudo` and some images' `ping` do. Default: false.
     pub new_privileges: bool,
-    /// No system call is refused.
+    /// Disables the system call filter (seccomp).
     pub unfiltered: bool,
-    /// Files of `/proc` and `/sys` that are hidden or read-only by default are neither.
+    /// Disables the default masking and read-only mounts in `/proc` and `/sys`.
     pub unmasked: bool,
 }
 
-/// A device of the server inside a container.
+/// A device of the server that is exposed in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Device {
     /// Absolute path on the server: a device, or a directory of devices.
     pub source: String,
     /// Absolute path in the container.
     pub target: String,
-    /// Any of `r` (read), `w` (write) and `m` (make the device file).
+    /// Any of `r` (read), `w` (write) and `m` (create the device file).
     pub access: String,
 }
 
 impl FromStr for Device {
     type Err = Error;
-    /// `/dev/sda`, `/dev/sda:/dev/xvda`, `/dev/sda:/dev/xvda:rw`, `/dev/sda:r`.
+    /// Parses `/dev/sda`, `/dev/sda:/dev/xvda`, `/dev/sda:/dev/xvda:rw` or `/dev/sda:r`.
     fn from_str(text: &str) -> Result<Self> {
         const ALL: &str = "rwm";
         let parts: Vec<&str> = text.split(':').collect();
@@ -80,24 +80,24 @@ impl Device {
     }
 }
 
-/// Devices of some numbers, and what may be done with them.
+/// A device cgroup rule: the allowed access to devices with these numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeviceRule {
-    /// `c` (characters), `b` (blocks) or `a` (both).
+    /// The device type: `c` (character), `b` (block) or `a` (both).
     pub kind: char,
-    /// Major number; every one when absent.
+    /// The major number. If absent, the rule matches all.
     #[serde(default)]
     pub major: Option<u32>,
-    /// Minor number; every one when absent.
+    /// The minor number. If absent, the rule matches all.
     #[serde(default)]
     pub minor: Option<u32>,
-    /// Any of `r` (read), `w` (write) and `m` (make the device file).
+    /// Any of `r` (read), `w` (write) and `m` (create the device file).
     pub access: String,
 }
 
 impl FromStr for DeviceRule {
     type Err = Error;
-    /// `c 42:* rmw`, as in Docker and cgroup-v1/devices.rst.
+    /// Parses a rule such as `c 42:* rmw`, in the format of Docker and of the kernel's cgroup-v1/devices.rst.
     fn from_str(text: &str) -> Result<Self> {
         let wrong = || Error::usage(format!("{text:?} is not a rule for devices: write it as in \"c 42:* rmw\""));
         let number = |text: &str| if text == "*" { Ok(None) } else { text.parse().map(Some).map_err(|_| wrong()) };
@@ -111,7 +111,7 @@ impl FromStr for DeviceRule {
 }
 
 impl fmt::Display for DeviceRule {
-    /// As it is typed, and as the kernel takes it.
+    /// Formats the rule in the syntax that both users and the kernel use.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let number = |number: Option<u32>| number.map_or_else(|| "*".to_owned(), |number| number.to_string());
         write!(f, "{} {}:{} {}", self.kind, number(self.major), number(self.minor), self.access)
@@ -124,7 +124,7 @@ impl DeviceRule {
     }
 }
 
-/// Whether a text is a kind and a name, as in `nvidia.com/gpu=0`.
+/// Whether the text is a CDI device name of the form `kind=name`, such as `nvidia.com/gpu=0`.
 pub fn is_cdi_name(text: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:/".contains(&byte);
     let parts = text.split_once('=').filter(|(kind, name)| !kind.is_empty() && !name.is_empty() && !kind.starts_with('/'));
@@ -180,10 +180,10 @@ pub const CAPABILITIES: [&str; 41] = [
     "CHECKPOINT_RESTORE",
 ];
 
-/// All of them, as a mask of their numbers.
+/// The bit mask of all capabilities.
 pub const ALL_CAPABILITIES: u64 = (1 << CAPABILITIES.len()) - 1;
 
-/// The capabilities that a name means, as a mask of their numbers: `net_admin`, `CAP_NET_ADMIN`, `ALL`.
+/// Returns the bit mask for a capability name such as `net_admin`, `CAP_NET_ADMIN` or `ALL`, or `None` if the name is unknown.
 pub fn capability_mask(name: &str) -> Option<u64> {
     let upper = name.to_ascii_uppercase();
     let plain = upper.strip_prefix("CAP_").unwrap_or(&upper);
@@ -193,11 +193,12 @@ pub fn capability_mask(name: &str) -> Option<u64> {
     CAPABILITIES.iter().position(|known| *known == plain).map(|number| 1 << number)
 }
 
-/// Most devices, groups or capabilities that one container names.
+/// The maximum number of entries in each of a container's lists of devices, groups and capabilities.
 const ENTRIES_MAX: usize = 256;
 
 impl Privileges {
-    /// The capabilities that root inside holds, where `default` is what it has when nothing is said. What is named wins over `ALL`.
+    /// Returns the capability mask of root in the container, starting from the mask `default`. A named capability takes
+    /// precedence over `ALL`.
     pub fn capabilities(&self, default: u64) -> u64 {
         if self.privileged {
             return ALL_CAPABILITIES;
@@ -213,7 +214,7 @@ impl Privileges {
         (begin & !sum(&self.drop)) | sum(&self.add)
     }
 
-    /// What is wrong with them, a sentence each.
+    /// Returns one error message for each invalid setting.
     pub fn validate(&self) -> Vec<String> {
         let unknown = self.add.iter().chain(&self.drop).filter(|name| capability_mask(name).is_none());
         let unknown = unknown.map(|name| format!("{name:?} is not a capability: write it as NET_ADMIN, or ALL"));
@@ -243,9 +244,10 @@ impl Privileges {
         unknown.chain(devices).chain(rules).chain(unnamed).chain(groups).chain(many).collect()
     }
 
-    /// What of these gives power over the server or its other containers, as the flags that ask for it.
+    /// Returns the flags of the settings that give control over the server or its other containers.
     pub fn dangerous_flags(&self) -> Vec<&'static str> {
-        /// Whoever holds one of these can become root of the server, or disturb all others on it (capabilities(7)).
+        /// A process with one of these capabilities can become root on the server, or disrupt all other processes on it
+        /// (capabilities(7)).
         const DANGEROUS: [&str; 8] =
             ["SYS_ADMIN", "SYS_MODULE", "SYS_PTRACE", "SYS_RAWIO", "SYS_BOOT", "SYS_TIME", "DAC_READ_SEARCH", "BPF"];
         let mighty = DANGEROUS.iter().filter_map(|name| capability_mask(name)).fold(0, |all, one| all | one);

@@ -1,28 +1,28 @@
-//! Files that a container is given: texts that come from the cluster, not from its image.
+//! Projected files: files in a container whose content comes from the cluster instead of the image.
 
 use crate::{primitives::name::Name, resource::Kind, spec::is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Bits of a mode that a file can be given: who may read, write and run it.
+/// The mode bits that a projected file may have: the read, write and execute permissions.
 const PERMISSION_BITS: u32 = 0o777;
 
-/// A file that a container is given, whatever its image has there. The container cannot write to it.
+/// A read-only file that is projected into a container. It hides any file that the image has at its path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "GivenFile")]
 pub struct ProjectedFile {
     /// Absolute path in the container.
     pub path: String,
-    /// What is in it.
+    /// The source of the file's content.
     pub from: Source,
-    /// Who may read, write and run it, as a number: 292 is 0444, the default.
+    /// The permission bits as a decimal number. Default: 292, which is 0444.
     #[serde(default = "default_mode", skip_serializing_if = "is_default_mode")]
     pub mode: u32,
-    /// Number of the user whose it is. Default: root.
+    /// The owner's user id. Default: root.
     #[serde(default, skip_serializing_if = "is_default")]
     pub uid: u32,
-    /// Number of the group whose it is. Default: root.
+    /// The owner's group id. Default: root.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gid: u32,
 }
@@ -36,22 +36,23 @@ const fn is_default_mode(mode: &u32) -> bool {
     *mode == default_mode()
 }
 
-/// Where the text of a file comes from.
+/// The source of a projected file's content.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// The template itself: another text is another template.
+    /// Inline text. Changing the text changes the template.
     Text(String),
-    /// The config of this name, as it is at any time.
+    /// The current value of the config with this name.
     Config(Name),
-    /// The secret of this name, as it is at any time.
+    /// The current value of the secret with this name.
     Secret(Name),
-    /// A text that something else comes to, as it is at any time: `webserver/nginx1/sites.conf`. Nobody asks for these.
+    /// The current content of a file that Roost generates for a resource, such as `webserver/nginx1/sites.conf`. Users do not
+    /// request these.
     Rendered(String),
 }
 
 impl Source {
-    /// The noun that it is.
+    /// Returns the config or secret that this source refers to.
     pub const fn resource(&self) -> Option<(Kind, &Name)> {
         match self {
             Self::Text(_) | Self::Rendered(_) => None,
@@ -60,7 +61,7 @@ impl Source {
         }
     }
 
-    /// What it is called where the sources of several containers are together: `config/nginx`.
+    /// Returns a key that identifies the source across containers, such as `config/nginx`. Inline text has none.
     pub fn key(&self) -> Option<String> {
         match self {
             Self::Rendered(key) => Some(key.clone()),
@@ -69,22 +70,22 @@ impl Source {
     }
 }
 
-/// What a running container is told when a file has changed that it was given.
+/// How a running container is notified when one of its projected files changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnChange {
-    /// Nothing: it looks for itself, or at its next start.
+    /// No notification. The program detects the change itself, or reads the file at its next start.
     #[default]
     Nothing,
-    /// Its program gets this signal: `HUP`.
+    /// Sends this signal to the program, such as `HUP`.
     Signal(String),
-    /// This program is run in the container, with these arguments. It is run again until it ends with 0.
+    /// Runs this command in the container, and retries until it exits with 0.
     Exec(Vec<String>),
-    /// It is stopped and started again in its place.
+    /// Restarts the container in place.
     Restart,
 }
 
-/// Everything that is wrong with the files of a container, a sentence each.
+/// Returns one error message for each problem with a container's projected files.
 pub fn validate(files: &[ProjectedFile], on_change: &OnChange) -> Vec<String> {
     let mut out: Vec<String> = files.iter().filter_map(validate_file).collect();
     let mut places = BTreeSet::new();

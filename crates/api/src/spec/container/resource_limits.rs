@@ -1,4 +1,4 @@
-//! What a container may use, and what is reserved for it.
+//! Resource limits and reservations of a container.
 
 use crate::{
     error::{Error, Result},
@@ -9,53 +9,53 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
-/// What a container may use, and what its server keeps free for it.
+/// A container's resource limits and reservations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Limits {
     /// Hard memory limit.
     #[serde(default)]
     pub memory: Option<Bytes>,
-    /// Processor quota.
+    /// The CPU quota.
     #[serde(default)]
     pub cpu: Option<Cpu>,
-    /// Largest number of processes and threads. Default [`DEFAULT_PIDS`].
+    /// The maximum number of processes and threads. Default: [`DEFAULT_PIDS`].
     #[serde(default)]
     pub pids: Option<u32>,
-    /// Largest size on disk of the files it writes or changes, volumes excepted, and of its logs. One that has more is stopped. Default:
-    /// what is free, until the server's disk is nearly full; then whoever filled it is stopped.
+    /// The maximum disk space for the container's writable layer and logs, excluding volumes. A container that exceeds it is
+    /// stopped. Default: no limit until the server's disk is nearly full, when the container that filled it is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Bytes>,
-    /// Memory that is kept free for it when it is placed, and left to it longest when memory is short. Default: its limit.
+    /// The memory that is reserved at placement. Under memory pressure it is reclaimed last. Default: the memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_reservation: Option<Bytes>,
-    /// Processor time that is kept free for it when it is placed. Default: its quota.
+    /// The CPU that is reserved at placement. Default: the CPU quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_reservation: Option<Cpu>,
-    /// Memory and swap space together. Default: its memory limit, so that it never swaps.
+    /// The limit on memory and swap together. Default: the memory limit, so that the container never swaps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swap: Option<Swap>,
-    /// Its weight when processor time is short: 2 to 262144. Default: 1024.
+    /// The container's CPU weight under contention: 2 to 262144. Default: 1024.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_shares: Option<u32>,
-    /// Cores it may run on, by their numbers: `0-2,5`. Default: all.
+    /// The cores that the container may run on, such as `0-2,5`. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpuset: Option<String>,
-    /// Memory nodes of the server that its memory is taken from, by their numbers: `0-1`. Default: all.
+    /// The NUMA nodes that the container's memory is allocated from, such as `0-1`. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_nodes: Option<String>,
-    /// How readily it is swapped out: 0, not at all, to 100. Default: as the server does it.
+    /// How readily the container is swapped out, from 0 (never) to 100. Default: the server's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swappiness: Option<u8>,
-    /// When it needs more memory than it may use, it waits until there is some, instead of being ended.
+    /// Disables the OOM killer. At its memory limit, the container waits for memory instead of being killed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waits_for_memory: bool,
-    /// Its share of the server's disks.
+    /// The disk I/O limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disks: DiskIoLimits,
 }
 
 impl Limits {
-    /// These limits, and the earlier ones where these say nothing.
+    /// Returns these limits, with unset fields taken from `earlier`.
     #[must_use]
     pub fn or(self, earlier: Self) -> Self {
         Self {
@@ -75,15 +75,15 @@ impl Limits {
         }
     }
 
-    /// Memory that is kept free for it.
+    /// Returns the memory reservation, which defaults to the limit.
     pub fn reserved_memory(&self) -> Bytes {
         self.memory_reservation.or(self.memory).unwrap_or_default()
     }
-    /// Processor time that is kept free for it.
+    /// Returns the CPU reservation, which defaults to the quota.
     pub fn reserved_cpu(&self) -> Cpu {
         self.cpu_reservation.or(self.cpu).unwrap_or_default()
     }
-    /// Which of them contradict each other, a sentence each.
+    /// Returns one error message for each invalid or contradictory limit.
     pub fn validate(&self) -> Vec<String> {
         let above =
             |reserved: Option<u64>, limit: Option<u64>| reserved.zip(limit).is_some_and(|(reserved, limit)| reserved > limit);
@@ -108,19 +108,19 @@ impl Limits {
     }
 }
 
-/// Numbers and ranges with commas between, as the kernel reads them.
+/// Whether the text is in the kernel's cpuset list format: comma-separated numbers and ranges.
 fn is_cpuset_list(text: &str) -> bool {
     let number = |text: &str| (1..=4).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
     text.split(',').all(|part| part.split_once('-').map_or_else(|| number(part), |(from, to)| number(from) && number(to)))
 }
 
-/// Most memory and swap space together.
+/// The limit on memory and swap together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Swap {
-    /// This much, memory included.
+    /// A total in bytes, including memory.
     Total(Bytes),
-    /// As much swap space as the server has.
+    /// The container may use all of the server's swap space.
     Unlimited,
 }
 
@@ -131,7 +131,7 @@ impl FromStr for Swap {
     }
 }
 
-/// Processes and threads a container may have when nothing is said: stops a fork bomb, lets a database live.
+/// The default limit on a container's processes and threads. It stops a fork bomb and is high enough for a database.
 pub const DEFAULT_PIDS: u32 = 4096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How the kernel treats a container's programs, beyond limits and rights: Docker's finer flags.
+//! Process and kernel settings of a container that match Docker's flags: init, stop signal, ulimits, sysctls and tmpfs mounts.
 
 use crate::{
     error::{Error, Result},
@@ -8,32 +8,32 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, str::FromStr};
 
-/// Settings of one container's programs. What is absent is as in Docker.
+/// Process and kernel settings of one container. The defaults are Docker's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tuning {
-    /// A small init is its first process: it passes signals on to the program, and clears up after children nobody waits for.
+    /// Runs a minimal init as the first process. It forwards signals to the program and reaps orphaned processes.
     pub init: bool,
     /// Signal that asks the program to stop, by name or number. Default: the image's, else `TERM`.
     pub stop_signal: Option<String>,
     /// Size of `/dev/shm`. Default: 64M.
     pub shm: Option<Bytes>,
-    /// Whom the kernel ends first when memory runs out: -1000 (last) to 1000 (first). Default: 0.
+    /// The OOM score adjustment, from -1000 (killed last) to 1000 (killed first). Default: 0.
     pub oom_score: Option<i16>,
-    /// Limits of each process (setrlimit(2)), by their name without `RLIMIT_`, in small letters: `nofile`.
+    /// Per-process limits (setrlimit(2)), by lower-case name without `RLIMIT_`, such as `nofile`.
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// Kernel parameters of its own namespaces: `net.core.somaxconn`.
+    /// Kernel parameters of the container's own namespaces, such as `net.core.somaxconn`.
     pub sysctls: BTreeMap<String, String>,
-    /// File systems in memory, by where they are mounted, with their mount options: `size=64m,mode=1777`.
+    /// The tmpfs mounts, by mount point, with options such as `size=64m,mode=1777`.
     pub tmpfs: BTreeMap<String, String>,
 }
 
-/// A limit of each process: the one that holds, and the one it may be raised to. None: no limit.
+/// A per-process resource limit. An absent value means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ulimit {
-    /// The limit that holds.
+    /// The limit that the kernel enforces.
     pub soft: Option<u64>,
-    /// The largest that a process may give itself.
+    /// The ceiling to which a process may raise its soft limit.
     pub hard: Option<u64>,
 }
 
@@ -56,7 +56,7 @@ pub const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// A limit as typed: `nofile=1024` or `nofile=1024:4096`; -1 for none.
+/// A ulimit as typed on the command line: `nofile=1024` or `nofile=1024:4096`. The value -1 means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UlimitArg(pub String, pub Ulimit);
 
@@ -81,7 +81,7 @@ impl FromStr for UlimitArg {
     }
 }
 
-/// Kernel parameters that belong to a container's own namespaces, by their beginnings, and the namespace. All others are the server's.
+/// The sysctls that are namespaced, by name or prefix, each with its namespace. All others affect the whole server.
 const NAMESPACED_SYSCTLS: [(&str, Namespace); 9] = [
     ("net.", Namespace::Network),
     ("fs.mqueue.", Namespace::Ipc),
@@ -94,12 +94,12 @@ const NAMESPACED_SYSCTLS: [(&str, Namespace); 9] = [
     ("kernel.shmmni", Namespace::Ipc),
 ];
 
-/// What a container shares with its server.
+/// The namespaces that a container shares with its server. It may not set sysctls in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostSharing {
-    /// Its network.
+    /// Whether the container uses the server's network namespace.
     pub network: bool,
-    /// Its inter-process communication.
+    /// Whether the container uses the server's IPC namespace.
     pub ipc: bool,
 }
 
@@ -110,7 +110,7 @@ enum Namespace {
 }
 
 impl Tuning {
-    /// What is wrong with it, a sentence each.
+    /// Returns one error message for each invalid setting.
     pub fn validate(&self, host: HostSharing) -> Vec<String> {
         let sysctls = self.sysctls.iter().filter_map(|(key, value)| validate_sysctl(key, value, host));
         let tmpfs = self.tmpfs.keys().filter(|target| !target.starts_with('/') || *target == "/");
@@ -135,9 +135,9 @@ impl Tuning {
     }
 }
 
-/// Does a file system in memory know this option (tmpfs(5), mount(8))?
+/// Whether tmpfs accepts this mount option (tmpfs(5), mount(8)).
 fn is_tmpfs_option(option: &str) -> bool {
-    /// What says how it is mounted; each also with `no` in front.
+    /// The options that take no value. Each is also accepted with the prefix `no`.
     const MODES: [&str; 15] = [
         "",
         "ro",

@@ -1,4 +1,4 @@
-//! Validation of specs: all complaints at once, each a sentence that says what would be right.
+//! Validation of specs. All errors are returned at once, and each message explains what would be valid.
 
 mod start_order;
 
@@ -12,18 +12,18 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Smallest memory limit a Linux process tree starts under.
+/// The smallest memory limit under which a Linux process tree can start, in bytes.
 const MEMORY_MIN: u64 = 4 * 1024 * 1024;
-/// Below this a container's first lines of log would stop it.
+/// The smallest disk limit in bytes. Below it, a container would be stopped for its first log lines.
 const DISK_MIN: u64 = 1024 * 1024;
 
-/// Longest name of a gRPC service that is asked about.
+/// The maximum length of the service name in a gRPC check, in bytes.
 const SERVICE_MAX: usize = 255;
 
 /// Longest host name (RFC 1035, section 2.3.4).
 const HOST_MAX: usize = 253;
 
-/// Complaints about a pod template; empty when it is fine.
+/// Returns the validation errors of a pod template.
 pub fn pod(template: &PodTemplate) -> Vec<String> {
     let mut out = Vec::new();
     if template.containers.is_empty() || template.containers.len() > limits::CONTAINERS_PER_POD {
@@ -48,7 +48,7 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
     out
 }
 
-/// What a pod asks for that its network, or what it shares with its server, leaves no room for.
+/// Returns errors for settings that conflict with the pod's network mode or with the host namespaces that it uses.
 fn validate_namespaces(template: &PodTemplate) -> Vec<String> {
     let (network, shared, containers) = (template.network, template.shared, &template.containers);
     let (alone, host) = (network == NetworkMode::None, network == NetworkMode::Host);
@@ -135,7 +135,8 @@ fn validate_container(container: &ContainerTemplate) -> Vec<String> {
     out
 }
 
-/// What a whole system cannot be told, in one sentence each. Its kind is known when its image is.
+/// Returns errors for settings that system containers do not support. A container's kind is only known once its image is
+/// resolved.
 pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
     let all = [
@@ -160,7 +161,8 @@ pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
         .collect()
 }
 
-/// What a pod of whole systems cannot share with its server. Their kind is known when their images are.
+/// Returns errors for host namespaces, which a pod with system containers cannot use. A container's kind is only known once its
+/// image is resolved.
 pub fn system_pod(template: &PodTemplate) -> Vec<String> {
     let all = [
         (template.network == NetworkMode::Host, "its server's network, which it would set up anew: leave out --network host"),
@@ -193,7 +195,7 @@ fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
     out
 }
 
-/// The first place that two mounts would have, however it is written.
+/// Returns the first path that is the target of two mounts, after normalising the paths.
 fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
     let place =
         |target: &str| target.split('/').filter(|part| !matches!(*part, "" | ".")).map(|part| format!("/{part}")).collect();
@@ -207,13 +209,13 @@ fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
     targets.map(|target| place(target)).find(|place: &String| !seen.insert(place.clone()))
 }
 
-/// Whether a text can be a volume's name, which is that of a directory too.
+/// Whether the text is a valid volume name. The name is also used as a directory name.
 pub fn is_volume_name(text: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
     (1..=200).contains(&text.len()) && text.bytes().all(letter) && !text.starts_with('.')
 }
 
-/// Complaints about host names; empty when they are fine. `domain` is the cluster's own, whose names are the containers'.
+/// Returns the validation errors of host names. Names in `domain`, the cluster's own, are reserved for containers.
 pub fn hosts(hosts: &[String], domain: &str) -> Vec<String> {
     hosts.iter().filter_map(|host| validate_host(host, domain)).collect()
 }
@@ -246,7 +248,7 @@ fn validate_check(check: &HealthCheck) -> Option<String> {
     }
 }
 
-/// Complaints about a job; empty when it is fine.
+/// Returns the validation errors of a job.
 pub fn job(spec: &JobSpec) -> Vec<String> {
     let mut out = pod(&spec.template);
     if spec.count > JobSpec::COUNT_MAX {
@@ -265,7 +267,7 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
     out
 }
 
-/// Turns complaints into one usage error, the first as its sentence.
+/// Turns validation errors into one usage error. The first becomes its message, and the others its details.
 pub fn check(errors: Vec<String>) -> Result<()> {
     let mut complaints = errors.into_iter();
     match complaints.next() {
@@ -274,7 +276,7 @@ pub fn check(errors: Vec<String>) -> Result<()> {
     }
 }
 
-/// A count as typed: `-1` and absurd numbers get a sentence.
+/// Validates an instance count as typed. Negative and excessive numbers produce a usage error.
 pub fn count(count: i64) -> Result<u32> {
     u32::try_from(count)
         .ok()

@@ -1,4 +1,4 @@
-//! The order of the containers of a pod: what is wrong with it.
+//! Validates the start order of a pod's containers.
 
 use crate::{
     primitives::name::Name,
@@ -6,7 +6,7 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Complaints about who begins after whom.
+/// Returns the validation errors of the start-up dependencies within a pod.
 pub fn validate(template: &PodTemplate) -> Vec<String> {
     let containers = &template.containers;
     let awaited = containers
@@ -20,7 +20,7 @@ pub fn validate(template: &PodTemplate) -> Vec<String> {
         .collect()
 }
 
-/// What a container cannot have that is to end while its pod goes on: it is gone before anybody could use that.
+/// Returns an error message if a container that must run to completion has a setting that only suits a long-running one.
 fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTemplate) -> Option<String> {
     let (name, init) = (&container.name, container.init_container);
     let probed = container.health.is_some() || container.probes.all().next().is_some();
@@ -39,7 +39,7 @@ fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTempl
     })
 }
 
-/// What is wrong with one container's waiting for another.
+/// Returns an error message if one container's dependency on another is invalid.
 fn validate_dependency(template: &PodTemplate, container: &ContainerTemplate, after: &StartDependency) -> Option<String> {
     let (name, other) = (&container.name, &after.name);
     if name == other {
@@ -57,11 +57,12 @@ fn validate_dependency(template: &PodTemplate, container: &ContainerTemplate, af
     }
 }
 
-/// Containers none of which would ever begin.
+/// Returns an error message if containers depend on each other in a cycle, so that none would start.
 fn find_cycle(containers: &[ContainerTemplate]) -> Option<String> {
     let waits = |one: &ContainerTemplate, other: &Name| one.name != *other && one.after.iter().any(|after| after.name == *other);
     let mut left: BTreeSet<&Name> = containers.iter().map(|container| &container.name).collect();
-    // Who waits for nobody that is left is in no circle, nor is who nobody waits for that is left.
+    // Repeatedly drop the containers that have no remaining dependency or no remaining dependant, because they cannot be in a
+    // cycle.
     for _ in containers {
         let within: Vec<_> = containers.iter().filter(|one| left.contains(&one.name)).collect();
         let is_between = |one: &&&ContainerTemplate| {
@@ -82,7 +83,7 @@ mod tests {
         spec::{HealthCheck, ImageRef, Probe},
     };
 
-    /// Containers as `web:db=healthy,cache=started`.
+    /// Builds a pod from entries such as `web:db=healthy,cache=started`: a container and its dependencies.
     fn pod(text: &[&str]) -> PodTemplate {
         let name = |text: &str| Name::parse("container", text).unwrap();
         let after = |text: &str| {

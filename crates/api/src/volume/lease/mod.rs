@@ -1,9 +1,9 @@
-//! The rules that keep a volume with copies from having two writers. Times are milliseconds on a clock that cannot be set, and no
-//! machine's time is compared with another's.
+//! The lease protocol that prevents a replicated volume from having two writers. Times are milliseconds on a monotonic clock, and
+//! times from different machines are never compared.
 //!
-//! The holder writes until its [`Tenure`] ends. It renews it with the manager, or else with a promise from *every* server that has a
-//! copy. Whoever answers a renewal extends a [`Wait`] first. The manager names a new holder only after its own wait, and the new holder
-//! starts only after its own.
+//! The holder writes until its [`HolderLease`] ends. It renews the lease with the manager, or else with a promise not to take
+//! over from *every* server that has a copy. A manager or server extends its [`TakeoverTimer`] before it grants a renewal. The
+//! manager names a new holder only after its own timer expires, and the new holder starts only after its own.
 
 #[cfg(test)]
 mod tests;
@@ -15,18 +15,20 @@ use std::collections::BTreeSet;
 /// The shortest margin. It covers the time that the kernel takes to kill the writers.
 const MARGIN_MIN: Span = Span::seconds(1);
 
-/// How long others wait for a lease. Clocks that are 5 % fast and 5 % slow differ by 10.5 %, so a tenth would not be enough.
+/// Returns how long other nodes wait for a lease to expire: the lease plus a margin. Clocks that are 5 % fast and 5 % slow differ
+/// by 10.5 %, so a margin of a tenth would not be enough.
 pub fn with_margin(lease: Span) -> Span {
     Span(lease.0 + MARGIN_MIN.0.max(lease.0 / 8))
 }
 
-/// Time between two renewals, and the longest wait for an answer.
+/// Returns the time between two renewals, which is also the timeout for a response.
 pub const fn renewal_interval(lease: Span) -> Span {
     Span(lease.0 / 5)
 }
 
 impl Replication {
-    /// The age up to which a copy is within the declared loss. A holder that is cut off writes until its lease ends.
+    /// Returns the maximum age of a copy that still meets the RPO. The lease is subtracted, because a holder that is cut off
+    /// writes until its lease ends.
     pub fn max_copy_age(&self) -> Span {
         Span(self.rpo.0.saturating_sub(with_margin(self.lease).0))
     }
@@ -35,36 +37,36 @@ impl Replication {
 /// The holder's side of a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HolderLease {
-    /// Its writers are killed then.
+    /// The time at which the volume's writers are killed.
     pub deadline: u64,
 }
 
 impl HolderLease {
-    /// It counts from when the request was sent, so a late answer gains nothing.
+    /// Extends the lease from the time at which the request was sent, so that a late response gains no time.
     pub fn renew(&mut self, sent: u64, lease: Span) {
         self.deadline = self.deadline.max(sent + lease.0);
     }
 }
 
-/// The side of the manager, and of a server with a copy.
+/// The time that the manager, or a server with a copy, must wait before the volume can get a new holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TakeoverTimer {
-    /// The holder may be writing until then.
+    /// The time until which the holder may still be writing.
     pub until: u64,
 }
 
 impl TakeoverTimer {
-    /// A process that starts must assume that its predecessor has just answered a renewal.
+    /// Starts a full wait. A process that has just started must assume that its predecessor granted a renewal a moment ago.
     pub fn new(now: u64, lease: Span) -> Self {
         Self { until: now + with_margin(lease).0 }
     }
 
-    /// Before a renewal is answered.
+    /// Restarts the wait. Call this before granting a renewal.
     pub fn extend(&mut self, now: u64, lease: Span) {
         self.until = self.until.max(Self::new(now, lease).until);
     }
 
-    /// None: the holder has surely stopped.
+    /// Returns the remaining wait, or `None` once the holder has certainly stopped.
     pub fn remaining(&self, now: u64) -> Option<Span> {
         (now < self.until).then(|| Span(self.until - now))
     }

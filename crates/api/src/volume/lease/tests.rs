@@ -8,7 +8,7 @@ const SERVERS: usize = 3;
 const NODES: usize = SERVERS + 2;
 const PARTITIONS: usize = 10;
 
-/// A rule that is left out, to show that the simulation notices.
+/// A protocol rule that is deliberately broken, to show that the simulation detects the violation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {
     CountsFromAnswer,
@@ -35,7 +35,7 @@ struct Packet {
 }
 
 struct Node {
-    /// Per cent of true time.
+    /// The speed of the node's clock, as a percentage of real time.
     rate: u64,
     paused_until: u64,
     next: u64,
@@ -43,7 +43,7 @@ struct Node {
     tenure: HolderLease,
     wait: TakeoverTimer,
     promises: (u64, BTreeSet<Name>),
-    /// The timer that kills its writer. It outlives the agent, and fires during a pause too.
+    /// The timer that kills the node's writer. It outlives the agent, and also fires during a pause.
     timer: u64,
 }
 
@@ -53,7 +53,7 @@ struct Simulation {
     now: u64,
     nodes: Vec<Node>,
     packets: Vec<Packet>,
-    /// A bit for each direction of each link.
+    /// The links that are down, with one bit for each direction of each link.
     cut: u64,
     injects_faults: bool,
     leader: usize,
@@ -162,7 +162,7 @@ impl Simulation {
         }
     }
 
-    /// A manager that restarts takes the lead.
+    /// Randomly pauses or restarts a node. A manager that restarts becomes the leader.
     fn inject_fault(&mut self) {
         let at = self.random_below(NODES as u64) as usize;
         match self.random_below(200) {
@@ -182,7 +182,7 @@ impl Simulation {
         (0..SERVERS).filter(|at| self.clock(*at) < self.nodes[*at].timer).count()
     }
 
-    /// Returns the number of writers after it.
+    /// Advances the simulation by one tick, and returns the number of writers.
     fn tick(&mut self) -> usize {
         self.now += TICK;
         if self.injects_faults {

@@ -1,4 +1,4 @@
-//! Trees of files: listed, hashed, and copied with all that belongs to them: owners, permissions, times, attributes, links, holes.
+//! Lists, hashes and copies file trees. Copies preserve owners, permissions, timestamps, extended attributes, links and holes.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -28,15 +28,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Deepest nesting of directories.
+/// The maximum directory depth.
 const MAX_DEPTH: usize = 250;
 const READ_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
-/// Permission bits.
+/// The mask for the permission bits of a file mode.
 const PERMISSIONS: u32 = 0o7777;
-/// Longest list of names of attributes, and longest value (XATTR_LIST_MAX, XATTR_SIZE_MAX in limits.h).
+/// The maximum size of an extended attribute list or value (`XATTR_LIST_MAX` and `XATTR_SIZE_MAX` in limits.h).
 const MAX_XATTR_BYTES: usize = 64 << 10;
 
-/// Names in a directory, in order of their bytes.
+/// Returns the file names in a directory, sorted bytewise. `shown` names it in errors.
 pub fn sorted_names(directory: BorrowedFd<'_>, shown: &Path) -> Result<Vec<OsString>> {
     let listed = || -> nix::Result<Vec<OsString>> {
         let mut listing = Dir::openat(directory, ".", READ_FLAGS | OFlag::O_DIRECTORY, Mode::empty())?;
@@ -61,7 +61,8 @@ fn too_deep(shown: &Path) -> Error {
     Error::Invalid(format!("{} lies more than {MAX_DEPTH} directories deep", shown.display()))
 }
 
-/// Takes a tree into a digest: names, kinds, permissions and content; not times, and owners only if they count.
+/// Hashes file trees: names, types, permissions, extended attributes and content. Timestamps are excluded, and owners are
+/// optional.
 pub struct TreeHasher<'a> {
     hash: Sha256,
     ignore: &'a Ignore,
@@ -69,12 +70,12 @@ pub struct TreeHasher<'a> {
 }
 
 impl<'a> TreeHasher<'a> {
-    /// Without what is ignored, seen from the directory that is copied.
+    /// Creates a hasher that skips the files that `ignore` matches. Patterns are relative to the copied directory.
     pub fn new(ignore: &'a Ignore, owners: bool) -> Self {
         Self { hash: Sha256::new(), ignore, owners }
     }
 
-    /// The digest.
+    /// Returns the digest in hexadecimal.
     pub fn finish(self) -> String {
         hex::encode(self.hash.finalize())
     }
@@ -84,7 +85,7 @@ impl<'a> TreeHasher<'a> {
         self.hash.update(text);
     }
 
-    /// A file or a whole directory, under this name. The last link of the path is followed.
+    /// Hashes a path and the file or directory tree at it. A symbolic link at `path` itself is followed.
     pub fn add(&mut self, root: &Root, path: &Path) -> Result<()> {
         let opened = root.open_in(path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).map_err(Error::errno(cannot("open", path)))?;
         let stat = fstat(&opened).map_err(Error::errno(cannot("look at", path)))?;
@@ -165,13 +166,14 @@ impl io::Write for Sink<'_> {
     }
 }
 
-/// A directory that is ignored may have files in it that are not.
+/// Whether an ignored entry is a directory that must still be visited, because a negated pattern may match inside it.
 fn may_contain_included(ignore: &Ignore, directory: BorrowedFd<'_>, name: &OsStr) -> bool {
     let directory = matches!(stat_at(directory, name), Ok(Some(stat)) if is_directory(&stat));
     directory && !ignore.prunes(&name.to_string_lossy())
 }
 
-/// Attributes that belong to a file wherever it is: the rest is about where it was.
+/// Returns the extended attributes that are copied with a file: user attributes, capabilities and ACLs. The others are specific
+/// to the source file system.
 fn attributes(file: BorrowedFd<'_>) -> io::Result<Vec<(CString, Vec<u8>)>> {
     let mut list = vec![0u8; MAX_XATTR_BYTES];
     // SAFETY: the buffer outlives the call, which writes at most its length.
@@ -206,7 +208,7 @@ fn attributes(file: BorrowedFd<'_>) -> io::Result<Vec<(CString, Vec<u8>)>> {
 
 fn set_attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
     for (name, value) in attributes(from)? {
-        // SAFETY: name and value outlive the call; the length is the value's.
+        // SAFETY: `name` and `value` outlive the call, and the length is that of `value`.
         let done = unsafe { libc::fsetxattr(to.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
         match Errno::result(done) {
             Ok(_) | Err(Errno::ENOTSUP) => {}
@@ -216,36 +218,35 @@ fn set_attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// What becomes of copied files.
+/// The options for copying files.
 pub struct CopyOptions<'a> {
-    /// What is left out, seen from the directory that is copied.
+    /// The files to skip. Patterns are relative to the copied directory.
     pub ignore: &'a Ignore,
-    /// Whose they are; as they were when absent.
+    /// The owner of the copies. `None` preserves the original owners.
     pub owner: Option<Ids>,
-    /// Their permissions; as they were when absent.
+    /// The permissions of the copies. `None` preserves the original permissions.
     pub mode: Option<&'a recipe::Mode>,
 }
 
-/// Copies into one root.
+/// Copies files into one root file system.
 pub struct Copier<'a> {
     to: &'a Root,
     options: CopyOptions<'a>,
-    /// First copy of each file that has several names.
+    /// The path of the first copy of each hard-linked file, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
 }
 
 impl<'a> Copier<'a> {
-    /// Nothing copied yet.
     pub fn new(to: &'a Root, options: CopyOptions<'a>) -> Self {
         Self { to, options, links: HashMap::new() }
     }
 
-    /// Whose new directories are.
+    /// Returns the owner for newly created directories.
     pub fn owner(&self) -> Ids {
         self.options.owner.unwrap_or_default()
     }
 
-    /// Copies what is in a directory into another, which is made if it is missing: then it is like the first one.
+    /// Copies the contents of a directory into `to`. If `to` is missing, it is created with the source directory's metadata.
     pub fn copy_contents(&mut self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
         let there = self.to.stat(to)?;
         match &there {
@@ -256,7 +257,7 @@ impl<'a> Copier<'a> {
         if there.is_none() { self.copy_directory_metadata(from, to) } else { Ok(()) }
     }
 
-    /// Makes a directory like another, without what is in it; its parent is there. One that is there stays as it is.
+    /// Creates an empty directory with the metadata of `from`. Its parent must exist. An existing directory is left unchanged.
     pub fn copy_empty_directory(&mut self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
         if self.to.stat(to)?.is_some_and(|stat| is_directory(&stat)) {
             return Ok(());
@@ -265,7 +266,8 @@ impl<'a> Copier<'a> {
         self.copy_directory_metadata(from, to)
     }
 
-    /// `seen`: the directory, from the one that is copied. `unmade`: it is ignored itself, and made only when something in it is not.
+    /// Copies a directory's entries recursively. `relative` is its path below the copied directory. If `is_ignored`, the
+    /// directory is created only when an entry in it is not ignored.
     fn copy_entries(&mut self, from: BorrowedFd<'_>, relative: &Path, to: &Path, is_ignored: bool) -> Result<()> {
         if relative.iter().count() > MAX_DEPTH {
             return Err(too_deep(relative));
@@ -296,7 +298,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Makes a directory whose parent is there; one that is there, also through a link, stays.
+    /// Creates a directory whose parent exists. An existing directory, or a link to one, is left unchanged.
     fn create_directory(&self, to: &Path) -> Result<()> {
         match self.to.stat(to)? {
             Some(stat) if is_directory(&stat) => return Ok(()),
@@ -308,7 +310,7 @@ impl<'a> Copier<'a> {
         mkdirat(&parent, name, Mode::from_bits_truncate(0o700)).map_err(Error::errno(cannot("make", to)))
     }
 
-    /// Takes away a file or link that is in the way.
+    /// Removes an existing file or link at the destination. A directory there is an error.
     fn remove_existing(&self, parent: &OwnedFd, name: &OsStr, shown: &Path) -> Result<()> {
         match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
@@ -319,14 +321,15 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Makes a directory that is there like another: owner, permissions, attributes, time.
+    /// Copies the owner, permissions, extended attributes and timestamp of `from` to the existing directory `to`.
     pub fn copy_directory_metadata(&self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
         let stat = fstat(from).map_err(Error::errno(cannot("look at", to)))?;
         let made = self.to.directory(to).map_err(Error::errno(cannot("open", to)))?;
         self.copy_metadata(from, &stat, made.as_fd(), to)
     }
 
-    /// Owner, permissions, attributes, times, in this order: each is changed by the one before.
+    /// Sets the owner, permissions, extended attributes and timestamps. The order matters, because each change can reset the
+    /// later ones.
     fn copy_metadata(&self, from: BorrowedFd<'_>, stat: &FileStat, to: BorrowedFd<'_>, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
         fchown(to, Some(uid), Some(gid)).map_err(Error::errno(cannot("give an owner to", shown)))?;
@@ -347,7 +350,7 @@ impl<'a> Copier<'a> {
         self.options.mode.map_or(had, |mode| mode.apply(had, is_directory(stat)))
     }
 
-    /// Copies one name that is no directory to a path whose parents are there.
+    /// Copies one entry that is not a directory. The destination's parent must exist.
     fn copy_entry(&mut self, from: BorrowedFd<'_>, name: &OsStr, to: &Path) -> Result<()> {
         let Some(stat) = stat_at(from, name).map_err(Error::errno(cannot("look at", to)))? else { return Ok(()) };
         match kind(&stat) {
@@ -357,7 +360,7 @@ impl<'a> Copier<'a> {
                 if self.link_if_copied(&stat, to)? { Ok(()) } else { self.symlink(&link, &stat, to) }
             }
             SFlag::S_IFIFO => self.pipe(&stat, to),
-            // Sockets belong to programs that run, and images may not bring devices.
+            // Sockets are useless without their process, and images may not contain device nodes.
             _ => Ok(()),
         }
     }
@@ -386,7 +389,7 @@ impl<'a> Copier<'a> {
             .map_err(Error::errno(cannot("set the time of", shown)))
     }
 
-    /// A further name of something that has been copied.
+    /// Creates a hard link if the same inode was already copied. Returns whether it was.
     fn link_if_copied(&mut self, stat: &FileStat, to: &Path) -> Result<bool> {
         if stat.st_nlink < 2 {
             return Ok(false);
@@ -404,7 +407,7 @@ impl<'a> Copier<'a> {
         Ok(true)
     }
 
-    /// Copies an open file to a path whose parent is there.
+    /// Copies an open regular file to `to`, whose parent must exist.
     pub fn copy_file(&mut self, from: OwnedFd, to: &Path) -> Result<()> {
         let stat = fstat(&from).map_err(Error::errno(cannot("look at", to)))?;
         if kind(&stat) != SFlag::S_IFREG {
@@ -423,14 +426,14 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// Copies what a file holds, its holes as holes.
+/// Copies a file's content, preserving holes.
 fn copy_sparse(from: &mut File, to: &mut File, size: i64) -> io::Result<()> {
     let mut at = 0;
     while at < size {
         let begin = match lseek(&*from, at, Whence::SeekData) {
             Ok(begin) => begin,
             Err(Errno::ENXIO) => break,
-            // A file system that knows nothing of holes.
+            // The file system does not support `SEEK_DATA`, so treat the rest as data.
             Err(_) => at,
         };
         let end = lseek(&*from, begin, Whence::SeekHole).unwrap_or(size).min(size);

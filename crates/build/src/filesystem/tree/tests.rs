@@ -1,4 +1,4 @@
-//! Copies and digests of real files.
+//! Tests copying and hashing real file trees.
 
 use super::*;
 use std::{
@@ -31,7 +31,7 @@ impl Fixture {
         fs::set_permissions(self.from(path), fs::Permissions::from_mode(mode)).unwrap();
     }
 
-    /// Copies everything to a path of the target.
+    /// Copies the whole source directory to the path `to` in the target root.
     fn copy(&self, to: &str, ignore: &Ignore, mode: Option<&recipe::Mode>) -> Result<()> {
         let (from, root) = (Root::open(&self.from("")).unwrap(), Root::open(&self.to("")).unwrap());
         let directory = from.directory(Path::new("")).unwrap();

@@ -1,4 +1,4 @@
-//! `COPY`, `ADD` and `WORKDIR`: files put on top of a stage's layers.
+//! Executes `COPY`, `ADD` and `WORKDIR` by writing files on top of a stage's layers.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -31,50 +31,49 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Permissions of files that stand below an instruction.
+/// The permissions of files from here-documents.
 const INLINE_FILE_MODE: u32 = 0o644;
 
-/// Where files come from.
+/// The file tree from which a `COPY` or `ADD` reads.
 pub struct CopySource<'a> {
-    /// A directory, or layers of which one is made.
+    /// The location of the files.
     pub files: Files<'a>,
-    /// For messages: `the build context`.
+    /// The source's name in messages, such as `the build context`.
     pub description: String,
-    /// Files keep their owners.
+    /// Whether copied files keep their owners. If false, they belong to root.
     pub preserves_owners: bool,
 }
 
-/// A directory, or layers of which one is made.
+/// The location of source files: a plain directory, or layers that must be mounted as an overlay.
 pub enum Files<'a> {
-    /// The context.
+    /// The directory of the build context.
     Directory(&'a Path),
-    /// A stage or an image.
+    /// The layers of a stage or an image.
     Layers(&'a [PathBuf]),
 }
 
-/// Something to be put somewhere.
+/// The sources and destination of one `COPY` or `ADD` step.
 pub struct CopyRequest<'a> {
-    /// Where from.
+    /// The file tree to copy from.
     pub from: CopySource<'a>,
-    /// Which files.
+    /// The paths and patterns that select the files.
     pub sources: &'a [Source],
-    /// Archives among them are unpacked.
+    /// Whether selected files that are archives are unpacked.
     pub unpack: bool,
-    /// Files with names of their own, made before: fetched or written below the instruction. Whether each is unpacked, if it
-    /// is an archive.
+    /// Downloaded files and here-documents to copy as well. The flag is whether to unpack the file if it is an archive.
     pub extra_files: Vec<(PathBuf, bool)>,
-    /// Where to.
+    /// The destination path and options.
     pub to: &'a Destination,
 }
 
 impl<'a> CopyRequest<'a> {
-    /// Of a `COPY`.
+    /// Creates the request for a `COPY` step.
     pub fn for_copy(copied: &'a CopyEffect, from: CopySource<'a>, work: &WorkDir) -> Result<Self> {
         let extra_files = write_inline_files(&copied.inline, work)?;
         Ok(Self { from, sources: &copied.sources, unpack: false, extra_files, to: &copied.to })
     }
 
-    /// Of an `ADD` whose other files have been fetched.
+    /// Creates the request for an `ADD` step whose URLs have been downloaded.
     pub fn for_add(added: &'a AddEffect, from: CopySource<'a>, fetched: &[Download], work: &WorkDir) -> Result<Self> {
         let fetched = fetched.iter().map(|file| (file.path.clone(), file.unpack));
         let extra_files = fetched.chain(write_inline_files(&added.inline, work)?).collect();
@@ -82,7 +81,7 @@ impl<'a> CopyRequest<'a> {
     }
 }
 
-/// Files that stand below the instruction, each in a directory of its own.
+/// Writes each here-document to a file in a separate directory.
 fn write_inline_files(files: &[InlineFile], work: &WorkDir) -> Result<Vec<(PathBuf, bool)>> {
     let mut made = Vec::new();
     for file in files {
@@ -95,7 +94,7 @@ fn write_inline_files(files: &[InlineFile], work: &WorkDir) -> Result<Vec<(PathB
     Ok(made)
 }
 
-/// A place for a layer: what is new lies in `upper`.
+/// The overlayfs directories for writing one new layer. The changes end up in `upper`.
 pub struct NewLayer {
     upper: PathBuf,
     work: PathBuf,
@@ -111,7 +110,7 @@ impl NewLayer {
             root: work.create_subdir()?,
             scratch: work.create_subdir()?,
         };
-        // It is the root directory that others see.
+        // Use mode 0755, because overlayfs shows this as the mode of the root directory.
         let made = fs::DirBuilder::new().mode(0o755).create(&fresh.upper);
         made.map_err(Error::io(cannot("make", &fresh.upper)))?;
         Ok(fresh)
@@ -128,7 +127,7 @@ impl NewLayer {
     }
 }
 
-/// `WORKDIR`: makes a directory if it is missing.
+/// Executes `WORKDIR`: creates the directory if it is missing, and returns the new layer.
 pub fn workdir(layers: &[PathBuf], workdir: &Workdir, work: &WorkDir) -> Result<Upper> {
     let fresh = NewLayer::create(work)?;
     overlay::with_private_mounts(|| {
@@ -139,7 +138,7 @@ pub fn workdir(layers: &[PathBuf], workdir: &Workdir, work: &WorkDir) -> Result<
     Ok(fresh.upper())
 }
 
-/// `COPY` and `ADD`: puts files on top of layers.
+/// Executes `COPY` or `ADD` on top of `layers`, and returns the new layer.
 pub fn copy_to_layer(session: &BuildSession<'_>, layers: &[PathBuf], request: &CopyRequest<'_>, work: &WorkDir) -> Result<Upper> {
     let fresh = NewLayer::create(work)?;
     let (scratch, view) = (work.create_subdir()?, work.create_subdir()?);
@@ -162,7 +161,8 @@ pub fn copy_to_layer(session: &BuildSession<'_>, layers: &[PathBuf], request: &C
     Ok(fresh.upper())
 }
 
-/// Copies what layers have at a path into an empty directory, which becomes like that one.
+/// Copies the directory at `path` in `layers` into the empty directory `into`, which gets its owner and mode. Does nothing if
+/// `path` is not a directory.
 pub fn copy_out(layers: &[PathBuf], path: &str, into: &Path, work: &WorkDir) -> Result<()> {
     let (scratch, view) = (work.create_subdir()?, work.create_subdir()?);
     overlay::with_private_mounts(|| {
@@ -179,18 +179,18 @@ pub fn copy_out(layers: &[PathBuf], path: &str, into: &Path, work: &WorkDir) -> 
     })
 }
 
-/// Where each file goes, and how.
+/// Copies the selected files to their destination paths, with the right owners and modes.
 struct Placer<'a> {
     root: &'a Root,
     origin: &'a Root,
     request: &'a CopyRequest<'a>,
-    /// From the root, links followed.
+    /// The destination path relative to the root, with links resolved.
     target: PathBuf,
-    /// Files go into it under their own names.
+    /// Whether the destination is a directory, in which files keep their own names.
     is_directory: bool,
-    /// As asked for.
+    /// The owner from `--chown`, if given.
     chown: Option<Ids>,
-    /// As for files that are copied.
+    /// The owner for copied files. `None` preserves the original owners.
     owner: Option<Ids>,
     ignore: Ignore,
 }
@@ -205,7 +205,7 @@ impl<'a> Placer<'a> {
         Ok(Self { root, origin, request, target, is_directory: there || to.ends_with('/'), chown, owner, ignore })
     }
 
-    /// Refuses to put several files where one may be.
+    /// Rejects copying several files to a destination that is not a directory.
     fn check_file_count(&self, count: usize) -> Result<()> {
         let to = &self.request.to.path;
         if count > 1 && !self.is_directory {
@@ -218,7 +218,7 @@ impl<'a> Placer<'a> {
         Copier::new(self.root, CopyOptions { ignore: &self.ignore, owner, mode: self.request.to.mode.as_ref() })
     }
 
-    /// A file or directory of the origin.
+    /// Copies one selected file or directory from the source.
     fn copy_selected(&self, one: &Selected, session: &BuildSession<'_>, work: &WorkDir) -> Result<()> {
         let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK;
         let opened = self.origin.open_in(&one.path, flags).map_err(Error::errno(cannot("open", &one.path)))?;
@@ -247,18 +247,18 @@ impl<'a> Placer<'a> {
         copier.copy_file(file.into(), &to)
     }
 
-    /// Unpacks an archive where it would have been copied to. False when it is none.
+    /// Unpacks an archive into the destination directory. Returns false if the file is not an archive.
     fn unpack(&self, file: &mut File, shown: &Path, session: &BuildSession<'_>, work: &WorkDir) -> Result<bool> {
         let layers: &dyn Layers = session.builder.drivers.layers.as_ref();
         let Some(directory) = receive::unpack_if_archive(file, layers, work, shown)? else { return Ok(false) };
         let from = Root::open(&directory)?.directory(Path::new("")).map_err(Error::errno(cannot("open", &directory)))?;
-        // A directory that was missing is like any other; the one the archive was unpacked in is nobody else's to read.
+        // Create a missing destination with the default mode. Otherwise it would inherit mode 0700 from the temporary directory.
         self.root.create_directories(&self.target, self.chown.unwrap_or_default())?;
         self.copier(self.chown).copy_contents(from.as_fd(), &self.target)?;
         Ok(true)
     }
 
-    /// A file that was made before.
+    /// Copies a downloaded file or a here-document.
     fn copy_extra_file(&self, path: &Path, unpack: bool, session: &BuildSession<'_>, work: &WorkDir) -> Result<()> {
         let mut file = File::open(path).map_err(Error::io(cannot("open", path)))?;
         let name = Path::new(path.file_name().unwrap_or_default());
@@ -269,7 +269,7 @@ impl<'a> Placer<'a> {
         self.copy_file(&mut self.copier(Some(owner)), file, name)
     }
 
-    /// With `--parents`: directories above a file are like those it lies in.
+    /// Copies a file with `--parents`. Its parent directories are created with the metadata of those in the source.
     fn copy_with_parents(&self, parents: &ParentsPath, copier: &mut Copier<'_>, opened: OwnedFd, directory: bool) -> Result<()> {
         let above = parents.path.parent().unwrap_or(Path::new(""));
         self.root.create_directories(&self.target, copier.owner())?;
@@ -289,7 +289,7 @@ impl<'a> Placer<'a> {
     }
 }
 
-/// Where the files of an origin are.
+/// Returns the copy source for the context, a stage or an image.
 pub fn origin<'a>(session: &'a BuildSession<'_>, origin: &Origin, layers: &'a [PathBuf]) -> Result<CopySource<'a>> {
     Ok(match origin {
         Origin::Context => CopySource {

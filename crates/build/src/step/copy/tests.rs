@@ -1,4 +1,4 @@
-//! Directories of real layers, copied out. Mounts overlays, so it needs root.
+//! Tests copying a directory out of real layers. The tests mount overlays, so they need root.
 
 use super::*;
 use crate::filesystem::work_dir::WorkRoot;
@@ -11,7 +11,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Two layers: the upper one changes a file, takes one away, and replaces a directory.
+    /// Creates two layers. The upper one changes a file, deletes a file and replaces a directory.
     fn new() -> Self {
         let top = tempfile::tempdir().unwrap();
         let area = WorkRoot::open(&top.path().join("state")).unwrap();
@@ -28,7 +28,7 @@ impl Fixture {
         let opaque = Path::new("trusted.overlay.opaque");
         let place = std::ffi::CString::new(fixture.path("high/data/sub").into_os_string().into_encoded_bytes()).unwrap();
         let name = std::ffi::CString::new(opaque.as_os_str().as_encoded_bytes()).unwrap();
-        // SAFETY: both names end in zero and outlive the call, as does the one byte of the value.
+        // SAFETY: both strings are NUL-terminated and outlive the call, as does the one-byte value.
         assert_eq!(unsafe { libc::lsetxattr(place.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0) }, 0);
         symlink("/data", fixture.path("high/link")).unwrap();
         symlink("../../../etc", fixture.path("high/climbing")).unwrap();
@@ -44,7 +44,7 @@ impl Fixture {
         fs::write(self.path(path), text).unwrap();
     }
 
-    /// What is copied out of a path: names and content, in order.
+    /// Copies `path` out of the layers. Returns the target directory, and the sorted names and contents of its files.
     fn copy_and_list(&self, path: &str) -> (PathBuf, Vec<String>) {
         let work = self.area.create_work_dir().unwrap();
         let into = self.path(&format!("out-{}", path.replace('/', "-")));

@@ -1,4 +1,4 @@
-//! `RUN`: a command in a container of its own, on top of a stage's layers.
+//! Executes a `RUN` step in a new container on top of a stage's layers.
 
 pub mod mount_points;
 pub mod mounts;
@@ -29,12 +29,12 @@ use std::{
     time::Duration,
 };
 
-/// What the container is called, inside as well.
+/// The name and host name of the build container.
 const NAME: &str = "build";
-/// A read that takes longer is the chance to ask whether anybody still waits.
+/// The read timeout on the container's console. It sets how often cancellation is checked.
 const CONSOLE_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A container, and its network. They go when this is dropped.
+/// A guard that removes a build container and its network on drop.
 struct Pod<'a> {
     session: &'a BuildSession<'a>,
     id: InstanceId,
@@ -50,21 +50,21 @@ impl Drop for Pod<'_> {
     }
 }
 
-/// A command, and what its failure is told with.
+/// A `RUN` command, with the context for reporting its output and failure.
 pub struct Command<'a> {
-    /// What runs.
+    /// The command and its settings.
     pub run: &'a Run,
-    /// On what, lowest first.
+    /// The layers of the container's root file system, lowest first.
     pub layers: &'a [PathBuf],
-    /// Which line of which file it is from.
+    /// The file and line of the instruction, for errors.
     pub place: &'a str,
-    /// As it is written, on one line.
+    /// The instruction's source text on one line, for errors.
     pub text: &'a str,
-    /// Is told each line it says.
+    /// Called with each line of the command's output.
     pub on_line: &'a dyn Fn(&str),
 }
 
-/// Runs a command, and hands on what it changed while that is still there.
+/// Runs a command, and calls `then` with its writable layer before the container is removed.
 pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) -> Result<T>) -> Result<T> {
     let work = session.work.create_nested()?;
     let prepared = mounts::prepare(session, command.run, &work)?;
@@ -94,19 +94,20 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
     done
 }
 
-/// The network of a command. In a sandbox it is the machine's, since servers there have no way out.
+/// Returns the network for a command. In a sandbox it is the machine's network, because sandbox servers have no external access.
 fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &WorkDir) -> Result<BuildNamespace> {
     let own = || BuildNamespace { path: OWN_NAMESPACE.into(), address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST };
     match (run.network, &session.builder.options.network) {
         (Network::Default, None) if server_apt::is_used(session, run) => Ok(own()),
-        // What is written in a file is not what the person who builds it has asked for.
+        // A Dockerfile alone must not get the host's network. The user has to request it for the build as well.
         (Network::Host, _) if session.input.request.commands.network != NetworkMode::Host => {
             let sentence = "--network=host would give a build the server's own network: remove it, or build with --network host";
             Err(Error::Invalid(sentence.to_owned()))
         }
         (Network::Host, _) => Ok(own()),
         (Network::Default, Some(outer)) => {
-            // By a name of ours: what starts a container lets go of the directory that a namespace lies in.
+            // Pass a symbolic link in our own directory, because the runtime unmounts the directory that contains the namespace
+            // file.
             let path = work.create_subdir()?.join("network");
             std::os::unix::fs::symlink(outer, &path).map_err(Error::io(cannot("make", &path)))?;
             Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
@@ -165,8 +166,8 @@ fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: 
     })
 }
 
-/// Whom commands ask for names: whom the server asks. A resolver of its own on a loopback address is not reached from
-/// another network; systemd's keeps the list of those it asks itself.
+/// Returns `resolv.conf` for a command, with the server's name servers. Loopback ones are unreachable from another network
+/// namespace and are removed. If none remain, systemd-resolved's upstream servers are used.
 fn resolv_conf_text(session: &BuildSession<'_>, in_server_network: bool) -> String {
     const OWN: &str = "/etc/resolv.conf";
     const SYSTEMD: &str = "/run/systemd/resolve/resolv.conf";
@@ -189,7 +190,7 @@ fn without_loopback(text: &str) -> String {
     text.lines().filter(reached).map(|line| format!("{line}\n")).collect()
 }
 
-/// Starts the container and reads what it says until it has ended.
+/// Starts the container and streams its output until it exits.
 fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str)) -> Result<CommandExit> {
     let tools = &session.builder.drivers;
     let could_not = |message: String| CommandExit { code: None, message: Some(message), last: Vec::new() };
@@ -202,7 +203,7 @@ fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str
     if ended.code == Some(0) {
         return Ok(ended);
     }
-    // What there is to say beyond the code is in the record.
+    // The runtime's pod status may have more detail than the exit frame.
     let seen = tools.runtime.observe()?.into_iter().find(|status| status.id == pod.id);
     let (code, message) = seen.map_or((None, None), |status| (status.exit_code, status.message));
     Ok(CommandExit { code: ended.code.or(code), message: ended.message.or(message), ..ended })

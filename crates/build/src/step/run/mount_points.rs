@@ -1,4 +1,4 @@
-//! What a command's mounts leave behind in its layer: empty files and directories that were made only to be mounted on.
+//! Removes mount points from a `RUN` step's layer: the empty files and directories that the runtime created only to mount on.
 
 use crate::{
     error::{Error, Result, cannot},
@@ -19,14 +19,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What every container has mounted (`runtime`): its own files of `/etc`, and the kernel's file systems.
+/// The paths that the runtime mounts in every container: three files in `/etc`, and the kernel's file systems.
 const STANDARD_MOUNTS: [&str; 6] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/proc", "/sys", "/dev"];
 
-/// What was not there before the command.
+/// The mount points that did not exist before a command ran.
 pub struct Stubs {
-    /// Places that were not there.
+    /// The mount points, and their parents, that were missing.
     missing: BTreeSet<PathBuf>,
-    /// Directories above them that were, as they were.
+    /// The existing parent directories of those mount points, with their original mode, owner and group.
     parents: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
@@ -35,7 +35,7 @@ fn mode_and_owner(stat: &FileStat) -> (u32, u32, u32) {
 }
 
 impl Stubs {
-    /// Looks where these targets, and those every container has, lead to in the layers.
+    /// Records which of `targets` and the standard mount points are missing from the layers.
     pub fn scan(layers: &[PathBuf], targets: &[String], work: &WorkDir) -> Result<Self> {
         let (scratch, mounted) = (work.create_subdir()?, work.create_subdir()?);
         overlay::with_private_mounts(|| {
@@ -60,10 +60,11 @@ impl Stubs {
         Ok(())
     }
 
-    /// Removes from what the command changed what it did not change.
+    /// Removes the unused mount points from the writable layer `upper`, with parent directories that were only copied up for
+    /// them.
     pub fn clear(&self, upper: &Path) -> Result<()> {
         let root = Root::open(upper)?;
-        // The deepest come last in this order.
+        // Iterate in reverse, so that children are removed before their parents.
         for path in self.missing.iter().rev() {
             remove(&root, path, |stat| is_directory(stat) || kind(stat) == SFlag::S_IFREG && stat.st_size == 0)?;
         }
@@ -74,7 +75,7 @@ impl Stubs {
     }
 }
 
-/// Removes a name if it is what it should be, and a directory only if it is empty.
+/// Removes an entry if it satisfies `is_stub`. A directory is removed only if it is empty.
 fn remove(root: &Root, path: &Path, is_stub: impl Fn(&FileStat) -> bool) -> Result<()> {
     if root.stat(path.parent().unwrap_or(Path::new("")))?.is_none() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! `RUN --mount`: what is only there while a command runs. Made in the build's own directory, and gone with it.
+//! Prepares the mounts of `RUN --mount`, which exist only while the command runs. Except for caches, they are created in the
+//! build's directory and removed with it.
 
 use crate::{
     cache::{lock_path, try_lock, try_lock_shared},
@@ -33,23 +34,23 @@ use std::{
     time::Duration,
 };
 
-/// Most memory that secrets may take, in bytes.
+/// The size limit of the tmpfs for secrets, in bytes.
 const SECRETS_MAX: u64 = 16 << 20;
-/// Pause between two looks whether a cache is free.
+/// The interval between attempts to lock a cache directory.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Most directories a cache may have whose writers each have their own.
+/// The maximum number of directories for one cache mount with `sharing=private`.
 const PRIVATE_MAX: u32 = 64;
-/// Permissions of a script: read and executed by all.
+/// The permissions of a here-document script: readable and executable by all users.
 const SCRIPT_MODE: u32 = 0o555;
 
-/// What a command gets.
+/// The mounts and environment variables that are prepared for one `RUN` command.
 #[derive(Default)]
 pub struct RunMounts {
-    /// In order.
+    /// The container's mounts, in mount order.
     pub mounts: Vec<MountRun>,
-    /// Secrets that are variables.
+    /// Additional environment variables, from secrets and the server's apt settings.
     pub env: Vec<String>,
-    /// Caches that are in use.
+    /// The locks on the cache directories that the command uses.
     cache_locks: Vec<Flock<File>>,
 }
 
@@ -59,7 +60,7 @@ impl RunMounts {
     }
 }
 
-/// Makes everything a command has mounted.
+/// Creates all mounts of a `RUN` command.
 pub fn prepare(session: &BuildSession<'_>, run: &Run, work: &WorkDir) -> Result<RunMounts> {
     let mut builder = MountBuilder { session, work, prepared: RunMounts::default(), secrets: None };
     for mount in &run.mounts {
@@ -83,17 +84,17 @@ pub fn prepare(session: &BuildSession<'_>, run: &Run, work: &WorkDir) -> Result<
     Ok(builder.prepared)
 }
 
-/// What a command gets, in the making.
+/// Collects the mounts of one `RUN` command.
 struct MountBuilder<'a> {
     session: &'a BuildSession<'a>,
     work: &'a WorkDir,
     prepared: RunMounts,
-    /// The memory that secrets are in, once there are any.
+    /// The tmpfs directory for secret files. It is mounted when the first secret needs it.
     secrets: Option<PathBuf>,
 }
 
 impl MountBuilder<'_> {
-    /// A secret becomes a file in memory, or a variable.
+    /// Provides a secret as a file on a tmpfs, as an environment variable, or both.
     fn secret(&mut self, mount: &Mount) -> Result<()> {
         let Mount::Secret { id, target, env, required, mode, uid, gid } = mount else { return Ok(()) };
         let Some(secret) = self.session.input.request.secrets.get(id) else {
@@ -133,7 +134,7 @@ impl MountBuilder<'_> {
         Ok(())
     }
 
-    /// Files from elsewhere. What is written into them goes into a layer that nobody keeps.
+    /// Returns the host path for a bind mount of the context, a stage or an image. Writes go to an overlay that is discarded.
     fn bind(&self, from: &Origin, source: &str, read_only: bool) -> Result<PathBuf> {
         let (session, work) = (self.session, self.work);
         let layers = session.layers_of(from)?;
@@ -150,13 +151,14 @@ impl MountBuilder<'_> {
         let (root, scratch, upper, beside) =
             (work.create_subdir()?, work.create_subdir()?, work.create_subdir()?, work.create_subdir()?);
         let writable = Writable { upper: &upper, work: &beside };
-        // Root is not the only one who is to read it.
+        // Make the mount's root readable for commands that do not run as root.
         fs::set_permissions(&upper, Permissions::from_mode(0o755)).map_err(Error::io(cannot("open up", &upper)))?;
         overlay::with_private_cwd(|| overlay::mount_overlay(below, (!read_only).then_some(&writable), &root, &scratch))?;
         host_path(&root, source, &from.description)
     }
 
-    /// A directory that outlives the build: shared, one's own, or waited for.
+    /// Locks and returns the directory of a cache mount, which outlives the build. Depending on `sharing`, it is shared, private
+    /// or exclusively locked.
     fn cache(&mut self, mount: &Mount) -> Result<PathBuf> {
         let (session, work) = (self.session, self.work);
         let Mount::Cache { id, from, source, sharing, mode, uid, gid, .. } = mount else { return work.create_subdir() };
@@ -176,7 +178,7 @@ impl MountBuilder<'_> {
             }
         };
         if !path.exists() {
-            // Complete, or not there.
+            // Fill a temporary directory and rename it, so that other builds never see a partial cache.
             let fresh = work.create_nested()?.unique_path();
             let filling = all.join(fresh.file_name().unwrap_or_default()).with_extension(base::env::seed().to_string());
             work_dir::create_private_dir(&filling)?;
@@ -184,7 +186,7 @@ impl MountBuilder<'_> {
             fs::set_permissions(&filling, Permissions::from_mode(*mode)).map_err(Error::io(cannot("open up", &filling)))?;
             set_owner(&filling, Ids { uid: *uid, gid: *gid })?;
             if fs::rename(&filling, &path).is_err() {
-                // Another one was quicker.
+                // A concurrent build created the cache first.
                 work_dir::unmount_and_remove(&filling)?;
             }
         }
@@ -192,7 +194,7 @@ impl MountBuilder<'_> {
         Ok(path)
     }
 
-    /// What a new cache begins with.
+    /// Copies the initial content of a new cache from `source` in `from`.
     fn seed_cache(&self, from: &Origin, source: &str, into: &Path) -> Result<()> {
         if *from == Origin::Scratch {
             return Ok(());
@@ -219,7 +221,7 @@ fn write_script(script: &Script, work: &WorkDir) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Memory as a directory.
+/// Mounts a tmpfs on a new directory and returns its path.
 fn mount_tmpfs(work: &WorkDir, size: Option<u64>, mode: u32) -> Result<PathBuf> {
     let path = work.create_subdir()?;
     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
@@ -235,7 +237,7 @@ fn set_owner(path: &Path, ids: Ids) -> Result<()> {
         .map_err(Error::errno(cannot("give an owner to", path)))
 }
 
-/// Where a path of a root leads to, as the server sees it.
+/// Resolves `source` inside `root`, and returns its path on the host.
 fn host_path(root: &Path, source: &str, description: &str) -> Result<PathBuf> {
     let opened = Root::open(root)?.open_in(&relative(source), OFlag::O_PATH);
     let opened = opened.map_err(|_| Error::Invalid(format!("there is no {source} in {description}")))?;

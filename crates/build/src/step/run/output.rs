@@ -1,4 +1,4 @@
-//! What a command says, line by line, and how it ends: frames of a console (`api::stream`).
+//! Reads a `RUN` command's output lines and exit status from its console frames (`api::stream`).
 
 use crate::error::{Error, LAST_LINES, Result};
 use api::stream::{FRAME_MAX, FrameKind};
@@ -8,23 +8,23 @@ use std::{
     io::{ErrorKind, Read},
 };
 
-/// Longest line; what is behind is on the next.
+/// The maximum length of an output line, in bytes. Longer lines are split.
 const LINE_MAX: usize = 4096;
-/// Bytes before a frame's payload: its kind and its length.
+/// The size of a frame header, which holds the frame's kind and length.
 const FRAME_HEADER_BYTES: usize = 5;
 
-/// How a command ended.
+/// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandExit {
-    /// Its exit code, if it was told.
+    /// The exit code, if one was reported.
     pub code: Option<i32>,
-    /// What there is to say beyond it.
+    /// An error message that explains the exit, if there is one.
     pub message: Option<String>,
-    /// The last lines it said.
+    /// The last lines of the command's output.
     pub last: Vec<String>,
 }
 
-/// Lines out of bytes.
+/// Splits a byte stream into lines.
 #[derive(Default)]
 struct Lines(Vec<u8>);
 
@@ -43,7 +43,7 @@ impl Lines {
     fn emit_line(&mut self, on_line: &dyn Fn(&str)) {
         let line = std::mem::take(&mut self.0);
         let text = String::from_utf8_lossy(&line);
-        // What a carriage return wrote over, as progress bars do, is no longer to be seen.
+        // Keep only the text after the last carriage return, as a terminal would show for a progress bar.
         on_line(text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default());
     }
 
@@ -54,7 +54,8 @@ impl Lines {
     }
 }
 
-/// Follows a console to its end. Reads that take too long are the chance to ask whether anybody still waits.
+/// Reads a console until it closes, and calls `on_line` for each output line. `is_cancelled` is checked after every read,
+/// including reads that time out.
 pub fn follow(mut console: impl Read, on_line: &dyn Fn(&str), is_cancelled: &dyn Fn() -> bool) -> Result<CommandExit> {
     let (mut out, mut err, last) = (Lines::default(), Lines::default(), RefCell::new(VecDeque::new()));
     let record_line = |line: &str| {
@@ -95,7 +96,7 @@ pub fn follow(mut console: impl Read, on_line: &dyn Fn(&str), is_cancelled: &dyn
     Ok(CommandExit { code, message, last: last.into_inner().into() })
 }
 
-/// The next whole frame.
+/// Removes the next complete frame from the buffer, and returns its kind and payload.
 fn next_frame(bytes: &mut Vec<u8>) -> Option<(u8, Vec<u8>)> {
     let length = bytes.get(1..FRAME_HEADER_BYTES)?.try_into().ok().map(u32::from_be_bytes)?;
     let end = FRAME_HEADER_BYTES + usize::try_from(length).ok()?;
@@ -116,7 +117,7 @@ mod tests {
         [&[kind as u8][..], &length, payload].concat()
     }
 
-    /// Gives a byte at a time, as slow connections do.
+    /// A reader that returns one byte at a time, like a slow connection.
     struct Slow<'a>(&'a [u8]);
 
     impl Read for Slow<'_> {

@@ -1,7 +1,8 @@
-//! Build steps that install packages the way the server's own apt does.
+//! Lets build steps install packages with the server's own apt settings.
 //!
-//! The server may reach its mirror only through a proxy on its loopback address, with a login, or by a name in its `/etc/hosts`. Such
-//! a step therefore runs in the server's network, and finds the server's settings in memory. None of them becomes part of the layer.
+//! The server may reach its mirror only through a proxy on its loopback address, with a login, or by a name in its `/etc/hosts`.
+//! Such a step therefore runs in the server's network, with the server's settings on a tmpfs. None of them becomes part of the
+//! layer.
 
 use crate::session::BuildSession;
 use recipe::effect::{Mount, Run};
@@ -12,26 +13,27 @@ use std::{
     sync::Arc,
 };
 
-/// The prefix of the secret id with which a step asks for the settings. `catalogue::Packages` writes such steps.
+/// The prefix of the secret id with which a step requests the server's apt settings. `catalogue::Packages` generates such steps.
 const SECRET_PREFIX: &str = "roost-server-apt.";
-/// The directory in which the step finds the settings.
+/// The directory at which the apt settings are mounted in the step's container.
 pub const TARGET: &str = "/run/roost-apt";
 
-/// Writes `apt.conf` and the files that it names into a directory, which the step sees at the second path. Returns the directories of
-/// local mirrors.
+/// A callback that writes `apt.conf` and the files that it names into the first directory. The step sees that directory at the
+/// second path. It returns the directories of local mirrors.
 pub type AptSettings = Arc<dyn Fn(&Path, &Path) -> driver::Result<Vec<PathBuf>> + Send + Sync>;
 
-/// Whether a mount asks for the settings. The request must offer the secret too, so a Dockerfile cannot get them by itself.
+/// Whether a mount requests the apt settings and may have them. The build request must offer the secret too, so a Dockerfile
+/// alone cannot obtain them.
 pub fn is_granted(session: &BuildSession<'_>, mount: &Mount) -> bool {
     matches!(mount, Mount::Secret { id, .. } if id.starts_with(SECRET_PREFIX) && session.input.request.secrets.contains_key(id))
 }
 
-/// Whether a step gets the settings.
+/// Whether a step gets the server's apt settings.
 pub fn is_used(session: &BuildSession<'_>, run: &Run) -> bool {
     run.mounts.iter().any(|mount| is_granted(session, mount))
 }
 
-/// The variables of such a step: the path of the settings, and the agent's proxies.
+/// Returns the environment of a step that uses the server's apt settings: `APT_CONFIG` and the agent's proxy variables.
 pub fn environment() -> Vec<String> {
     let own = std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
     let proxies =
@@ -39,7 +41,7 @@ pub fn environment() -> Vec<String> {
     proxies.chain([format!("APT_CONFIG={TARGET}/apt.conf")]).collect()
 }
 
-/// The names in the server's `/etc/hosts`.
+/// Returns the host names and addresses from the server's `/etc/hosts`.
 pub fn hosts() -> Vec<(String, IpAddr)> {
     let text = fs::read_to_string("/etc/hosts").unwrap_or_default();
     let entries = text.lines().filter_map(|line| {

@@ -1,4 +1,4 @@
-//! The catalogue of this machine: what is compiled in, and root's own files beside it.
+//! Loads this machine's app catalogue: the built-in apps, and those that the administrator defined in `/etc/roost/apps`.
 
 use api::{Error, Result};
 use catalogue::{Catalogue, ValidationErrors};
@@ -8,25 +8,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where a machine's own apps are, a file each.
+/// The directory of locally defined apps, with one TOML file per app.
 const APPS_DIR: &str = "/etc/roost/apps";
-/// Largest file that is read: more is refused by the catalogue itself.
+/// The maximum size of an app's file. The catalogue itself also rejects larger files.
 const MAX_FILE_BYTES: usize = 128 * 1024;
 
-/// Every app there is on this machine, with the texts of root's own files by their names.
+/// This machine's catalogue, with the source text of the locally defined apps.
 pub struct LocalCatalogue {
-    /// All of them.
+    /// The built-in and the locally defined apps.
     pub catalogue: Catalogue,
-    /// What a manager does not know.
+    /// The text of each local app file, by app name. The manager does not have these files.
     pub files: BTreeMap<String, String>,
 }
 
-/// Every app there is on this machine.
+/// Loads the catalogue of built-in and locally defined apps.
 pub fn catalogue() -> Result<Catalogue> {
     load_with_files().map(|own| own.catalogue)
 }
 
-/// The same, with what it is made of.
+/// Loads the catalogue together with the text of the local app files.
 pub fn load_with_files() -> Result<LocalCatalogue> {
     load(Path::new(APPS_DIR))
 }
@@ -40,7 +40,7 @@ fn load(dir: &Path) -> Result<LocalCatalogue> {
     Ok(LocalCatalogue { catalogue, files: files.into_iter().map(|(id, _, text)| (id, text)).collect() })
 }
 
-/// Complaints name the files as they are on this machine.
+/// Replaces the file names in validation errors with the files' full paths on this machine.
 fn with_full_paths(ValidationErrors(mut complaints): ValidationErrors, files: &[(String, PathBuf, String)]) -> ValidationErrors {
     for complaint in &mut complaints {
         if let Some((_, path, _)) = files.iter().find(|(id, _, _)| catalogue::file_name(id) == complaint.file) {
@@ -50,7 +50,7 @@ fn with_full_paths(ValidationErrors(mut complaints): ValidationErrors, files: &[
     ValidationErrors(complaints)
 }
 
-/// Name, path and text of each file, by name.
+/// Returns the app name, path and text of each TOML file in a directory, sorted by path.
 fn read_app_files(dir: &Path) -> Result<Vec<(String, PathBuf, String)>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

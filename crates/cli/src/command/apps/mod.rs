@@ -1,4 +1,4 @@
-//! The store's catalogue: `apps`, `search`; and what of it was got.
+//! `roost apps` and `roost search`: browse the app catalogue and manage installed apps.
 
 pub mod local_catalogue;
 
@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// List the apps in the app store, show one, or list those that are installed
 ///
-/// A user's own apps are files in /etc/roost/apps, in the form of docs/catalogue.md; one of the same name takes the place of ours.
+/// To add your own apps, put files in /etc/roost/apps, in the format described in docs/catalogue.md. A file overrides the
+/// built-in app of the same name.
 ///
 /// Example: roost apps, roost apps mail, roost apps show wordpress, roost apps got
 #[derive(Args)]
@@ -27,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct AppsArgs {
     #[command(subcommand)]
     pub verb: Option<AppsVerb>,
-    /// Only those of this category
+    /// List only the apps in this category
     pub category: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
@@ -35,50 +36,52 @@ pub struct AppsArgs {
 
 #[derive(Subcommand)]
 pub enum AppsVerb {
-    /// Show everything about an app of the store
+    /// Show the details of an app in the app store
     ///
     /// Example: roost apps show wordpress
     Show(ShowArgs),
-    /// List what was got, or show one of them
+    /// List the installed apps, or show one of them
     ///
     /// Example: roost apps got blog --secrets
     Got(InstalledArgs),
-    /// Forget an app that was got, and remove its data; its containers must be gone
+    /// Delete an installed app's record and data
+    ///
+    /// Remove its containers first.
     ///
     /// Example: roost rm -f blog blog-db && roost apps delete blog
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// An app of the store.
+/// The arguments of `roost apps show`.
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the app
     pub app: String,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// An app that was got, or all of them.
+/// The arguments of `roost apps got`.
 #[derive(Args)]
 pub struct InstalledArgs {
-    /// The name it was got under
+    /// The name that the app was installed under (default: list all)
     pub name: Option<Name>,
-    /// With its passwords
+    /// Include the app's passwords
     #[arg(long, requires = "name")]
     pub secrets: bool,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Which app to forget.
+/// The arguments of `roost apps delete`.
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// The names they were got under
+    /// The names that the apps were installed under
     #[arg(required = true)]
     pub names: Vec<Name>,
-    /// Leave the data where it is
+    /// Keep the app's volumes and their data
     #[arg(long)]
     pub keep_volumes: bool,
     #[command(flatten)]
@@ -90,14 +93,14 @@ pub struct DeleteArgs {
 /// Example: roost search wiki
 #[derive(Args)]
 pub struct SearchArgs {
-    /// Words that must all stand somewhere
+    /// Search terms; an app must match all of them
     #[arg(required = true)]
     pub words: Vec<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// An app in a list, and whole.
+/// A catalogue app, as printed in lists and by `roost apps show`.
 #[derive(Serialize)]
 pub struct AppView {
     name: String,
@@ -107,26 +110,27 @@ pub struct AppView {
     home: String,
     licence: String,
     image: String,
-    /// What it is made from where only packages are reached; empty when it cannot be.
+    /// The packages from which the image is built when only a package mirror is reachable. Empty if the app cannot be built that
+    /// way.
     packages: Vec<String>,
     web: Option<u16>,
     ports: Vec<String>,
     volumes: Vec<String>,
-    /// Kinds of databases it can use, the preferred first.
+    /// The database engines that the app supports, preferred engine first.
     databases: Vec<String>,
     database_optional: bool,
     needs: BTreeSet<String>,
     settings: BTreeMap<String, SettingView>,
     check: Option<String>,
     notes: Option<String>,
-    /// Where these facts are from.
+    /// The source of the information in the catalogue entry.
     known: String,
 }
 
-/// A setting as people see it.
+/// An app setting, formatted for display.
 #[derive(Serialize)]
 struct SettingView {
-    /// What it is when nobody says: a text, or `generated`, `must be given`, `left out`.
+    /// The value used if the user sets none: a literal, or one of `generated`, `must be given` and `left out`.
     default: String,
     about: Option<String>,
     sensitive: bool,
@@ -181,7 +185,7 @@ const COLUMNS: &[Column<AppView>] = &[
     wide("LICENCE", |app| app.licence.clone()),
 ];
 
-/// `roost apps` and its verbs. The catalogue needs no cluster.
+/// Runs `roost apps` or one of its subcommands. Listing and showing catalogue entries needs no cluster.
 pub async fn run(global: &Global, args: AppsArgs) -> Result<u8> {
     match args.verb {
         None => list(&local_catalogue::catalogue()?, args.category.as_deref(), &args.list),
@@ -200,7 +204,7 @@ fn list(catalogue: &Catalogue, category: Option<&str>, list: &ListArgs) -> Resul
     output::list(apps.into_iter().map(AppView::from).collect(), COLUMNS, list)
 }
 
-/// The apps of the categories in which a word stands, without regard to case.
+/// Returns the apps in every category whose name contains `word`, ignoring case.
 fn apps_in_category<'a>(catalogue: &'a Catalogue, word: &str) -> Result<Vec<&'a App>> {
     let word = word.to_lowercase();
     let shelves = catalogue.categories();
@@ -220,12 +224,12 @@ fn show(catalogue: &Catalogue, args: &ShowArgs) -> Result<()> {
     output::print_object(AppView::from(catalogue.find(&args.app)?), &[], args.output)
 }
 
-/// The app of this name as `roost show` shows it, if there is one.
+/// Returns the catalogue app with this name for `roost show`, if it exists.
 pub fn find_view(name: &str) -> Option<AppView> {
     Some(AppView::from(local_catalogue::catalogue().ok()?.get(name)?))
 }
 
-/// `roost search`.
+/// Runs `roost search`.
 pub fn search(args: &SearchArgs) -> Result<u8> {
     let catalogue = local_catalogue::catalogue()?;
     let words = args.words.join(" ");

@@ -18,7 +18,9 @@ use std::net::IpAddr;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Back up a volume, container, job, database or the cluster on a schedule. The first run and its proof begin at once
+    /// Back up a volume, container, job, database or the cluster on a schedule
+    ///
+    /// The first run starts immediately, followed by a test restore (a proof).
     ///
     /// Example: roost backup add cluster --to sftp:backup@nas:/roost --every 1d --keep 7
     #[command(alias = "create")]
@@ -27,7 +29,9 @@ pub enum Command {
     ///
     /// Example: roost backup set blog --every 6h --keep 28
     Set(SetArgs),
-    /// List backups, and when each was last saved and proven. The exit code is 1 if one is failing
+    /// List backups, with the time of their last run and test restore
+    ///
+    /// The exit code is 1 if a backup is failing.
     ///
     /// Example: roost backup list
     #[command(visible_alias = "ls")]
@@ -40,17 +44,19 @@ pub enum Command {
     ///
     /// Example: roost backup points blog
     Points {
-        /// The backup
+        /// Name of the backup
         name: Name,
-        /// How to show them
+        /// Output format
         #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
-    /// Make a restore point now, prove it, and remove expired ones
+    /// Create a restore point now, test it, and remove expired ones
     ///
     /// Example: roost backup run blog
     Run(OperationArgs),
-    /// Check the repository, restore the newest point into a throw-away container, and run its check
+    /// Test that a backup can be restored
+    ///
+    /// Checks the repository, restores the newest point into a temporary container, and runs the container's check.
     ///
     /// Example: roost backup prove blog
     Prove(OperationArgs),
@@ -58,25 +64,27 @@ pub enum Command {
     ///
     /// Example: roost backup restore blog --as blog-old
     Restore(RestoreArgs),
-    /// Interrupt a run, proof or restore
+    /// Cancel a backup run, test restore or restore that is in progress
     ///
     /// Example: roost backup cancel blog
     Cancel {
-        /// The backup
+        /// Name of the backup
         name: Name,
         #[command(flatten)]
         change: DryRunArgs,
     },
-    /// Let the restore points expire that are held because a volume lost its data
+    /// Allow held restore points to expire
+    ///
+    /// A restore point is held when it is the last one with the data of a volume that has lost its data.
     ///
     /// Example: roost backup release blog
     Release {
-        /// The backup
+        /// Name of the backup
         name: Name,
         #[command(flatten)]
         change: DryRunArgs,
     },
-    /// Delete backups. Their repositories and restore points stay
+    /// Delete backups, but keep their repositories and restore points
     ///
     /// Example: roost backup delete blog
     #[command(visible_alias = "rm")]
@@ -85,12 +93,12 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct AddArgs {
-    /// cluster, volume/NAME, container/NAME, job/NAME, db/NAME, or a name that only one of these has
+    /// The data to back up: cluster, volume/NAME, container/NAME, job/NAME, db/NAME, or an unambiguous name
     pub subject: String,
     /// The repository: /path, sftp:user@host:/path or s3:https://host/bucket/path. It is created if it is missing
     #[arg(long, value_name = "REPOSITORY")]
     pub to: String,
-    /// The backup's name; that of its subject when absent
+    /// Name of the backup (default: the name of its subject)
     #[arg(short, long)]
     pub name: Option<Name>,
     #[command(flatten)]
@@ -109,16 +117,16 @@ pub struct AddArgs {
 
 #[derive(Args)]
 pub struct SetArgs {
-    /// The backup
+    /// Name of the backup
     pub name: Name,
     #[command(flatten)]
     pub settings: Settings,
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// Stop the schedule
+    /// Pause the schedule
     #[arg(long, conflicts_with = "resume")]
     pub pause: bool,
-    /// Start the schedule again
+    /// Resume the schedule
     #[arg(long)]
     pub resume: bool,
     #[command(flatten)]
@@ -127,37 +135,37 @@ pub struct SetArgs {
 
 #[derive(Args)]
 pub struct Settings {
-    /// Time between two runs (at first 1d)
+    /// Interval between runs (default for a new backup: 1d)
     #[arg(long, value_name = "DURATION")]
     every: Option<Span>,
-    /// Restore points to keep (at first 7)
+    /// Number of restore points to keep (default for a new backup: 7)
     #[arg(long, value_name = "N")]
     keep: Option<u32>,
-    /// Also keep the last restore point of this many days (at first 0)
+    /// Also keep one restore point per day for this many days (default for a new backup: 0)
     #[arg(long, value_name = "N")]
     keep_daily: Option<u32>,
-    /// Also keep the last restore point of this many weeks (at first 0)
+    /// Also keep one restore point per week for this many weeks (default for a new backup: 0)
     #[arg(long, value_name = "N")]
     keep_weekly: Option<u32>,
-    /// Also keep the last restore point of this many months (at first 0)
+    /// Also keep one restore point per month for this many months (default for a new backup: 0)
     #[arg(long, value_name = "N")]
     keep_monthly: Option<u32>,
-    /// Least time between two proofs (at first 0: every run is proven)
+    /// Minimum interval between test restores (default for a new backup: 0, which tests every run)
     #[arg(long, value_name = "DURATION")]
     prove_every: Option<Span>,
-    /// Run this in the container before its data is captured; or none
+    /// Command to run in the container before its data is captured, or none
     #[arg(long, value_name = "COMMAND")]
     before: Option<String>,
-    /// Run this in the container afterwards, also after a failure; or none
+    /// Command to run in the container after the capture, even if it failed, or none
     #[arg(long, value_name = "COMMAND")]
     after: Option<String>,
-    /// Run this in the throw-away container of a proof, instead of its health check; or none
+    /// Command to run in the temporary container of a test restore instead of its health check, or none
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
-    /// Longest time for a hook, a check, or a container's freeze (at first 5m)
+    /// Timeout for a hook, a check, or a container's freeze (default for a new backup: 5m)
     #[arg(long, value_name = "DURATION")]
     hook_timeout: Option<Span>,
-    /// Longest time for a run, a proof or a restore (at first 1d)
+    /// Timeout for a run, a test restore or a restore (default for a new backup: 1d)
     #[arg(long, value_name = "DURATION")]
     timeout: Option<Span>,
 }
@@ -180,9 +188,9 @@ impl Settings {
 
 #[derive(Args)]
 pub struct OperationArgs {
-    /// The backup
+    /// Name of the backup
     pub name: Name,
-    /// Return once it has begun
+    /// Return as soon as the operation has started
     #[arg(long)]
     pub detach: bool,
     #[command(flatten)]
@@ -193,31 +201,31 @@ pub struct OperationArgs {
 pub struct RestoreArgs {
     #[command(flatten)]
     pub work: OperationArgs,
-    /// The restore point; the newest when absent
+    /// The restore point (default: the newest)
     #[arg(long, value_name = "ID")]
     pub point: Option<String>,
-    /// Restore only this: volume/NAME, container/NAME, job/NAME, db/NAME, config/NAME or secret/NAME
+    /// Restore only this object: volume/NAME, container/NAME, job/NAME, db/NAME, config/NAME or secret/NAME
     #[arg(long, value_name = "SUBJECT")]
     pub only: Option<Subject>,
-    /// The server that it was saved on, if several had it
+    /// The server that the data was saved from, if several servers had it
     #[arg(long, value_name = "SERVER")]
     pub from: Option<Name>,
-    /// Restore it under this name, beside the original
+    /// Restore under this name, and leave the original untouched
     #[arg(long = "as", value_name = "NAME")]
     pub beside: Option<Name>,
-    /// The server to restore it on; where it is or was when absent
+    /// The server to restore to (default: the object's current or last server)
     #[arg(long)]
     pub server: Option<Name>,
-    /// Overwrite what has the name now. Its containers must be stopped, except for a file, config or secret
+    /// Overwrite the existing object. Its containers must be stopped, except when restoring a file, config or secret
     #[arg(long)]
     pub replace: bool,
     /// For a container or job: keep the volumes that exist, and restore only the missing ones
     #[arg(long)]
     pub keep_volumes: bool,
-    /// Restore only this file or directory of a volume. For a container or job, give the path that its programs see
+    /// Restore only this file or directory of a volume. For a container or job, give the path inside the container
     #[arg(long)]
     pub path: Option<String>,
-    /// Put that file or directory at this path; where it was when absent
+    /// Restore the file or directory from --path to this path (default: its original path)
     #[arg(long, value_name = "PATH", requires = "path")]
     pub to: Option<String>,
 }
@@ -227,18 +235,18 @@ pub struct KeyArgs {
     /// A file with the repository's passphrase, or - for standard input
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<String>,
-    /// For SFTP: a private key without a passphrase; root's own keys when absent
+    /// For SFTP: a private key without a passphrase (default: root's keys)
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<String>,
-    /// For SFTP: a known_hosts file with the server's key; root's own when absent
+    /// For SFTP: a known_hosts file with the server's key (default: root's file)
     #[arg(long, value_name = "FILE")]
     known_hosts: Option<String>,
-    /// For S3: an AWS credentials file with a default profile; root's own or the machine's role when absent
+    /// For S3: an AWS credentials file with a default profile (default: root's file, or the machine's role)
     #[arg(long, value_name = "FILE")]
     s3_credentials: Option<String>,
 }
 
-/// The content of the files of [`KeyArgs`].
+/// The contents of the files that [`KeyArgs`] names.
 pub struct Keys {
     passphrase: Option<String>,
     credentials: Option<String>,
@@ -262,7 +270,7 @@ impl KeyArgs {
     }
 }
 
-/// Trims the content of a file, and refuses it if nothing is left.
+/// Trims the contents of a file. Fails if the result is empty.
 fn trim_non_empty(file: &str, text: &str) -> Result<String> {
     match text.trim() {
         "" => Err(Error::usage(format!("{} is empty", crate::input::name(file)))),
@@ -271,7 +279,7 @@ fn trim_non_empty(file: &str, text: &str) -> Result<String> {
 }
 
 impl Keys {
-    /// Asks for the passphrase if no file had it.
+    /// Prompts for the passphrase unless it was read from a file.
     pub async fn or_prompt(self, twice: bool) -> Result<Self> {
         if self.passphrase.is_some() {
             return Ok(self);
@@ -296,23 +304,23 @@ impl Keys {
 
 /// Rebuild a whole cluster on this machine from its backup
 ///
-/// The machine must not run Roost yet. It gets the state, secrets, images, containers and volumes.
+/// Roost must not be running on this machine yet. The state, secrets, images, containers and volumes are restored.
 ///
 /// Example: roost restore /mnt/backups/roost
 #[derive(Args, Clone)]
 pub struct RecoveryArgs {
     /// The repository: /path, sftp:user@host:/path or s3:https://host/bucket/path
     repository: String,
-    /// The restore point; the newest when absent. A dry run lists them
+    /// The restore point (default: the newest). A dry run lists them
     #[arg(long, value_name = "ID")]
     point: Option<String>,
-    /// Replace only this server. When absent, this machine gets the data of all servers and becomes the only one
+    /// Replace only this server. By default, this machine gets the data of all servers and becomes the only server
     #[arg(long)]
     server: Option<Name>,
-    /// Take the data of all servers although some still answer
+    /// Restore the data of all servers even if some of them are still reachable
     #[arg(long, conflicts_with = "server")]
     all: bool,
-    /// Address other servers reach this one at; found out when absent
+    /// Address at which other servers reach this one (default: detected automatically)
     #[arg(long, value_name = "IP")]
     advertise: Option<IpAddr>,
     /// The manager's address, if it has changed since the backup
@@ -320,13 +328,13 @@ pub struct RecoveryArgs {
     manager: Option<IpAddr>,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Only say what would be restored: exit code 2, or that of an error
+    /// Print what would be restored without restoring it; exits with 2 unless there is an error
     #[arg(long)]
     dry_run: bool,
 }
 
 impl RecoveryArgs {
-    /// Reads the files that it names, and asks for the passphrase if need be.
+    /// Reads the key files, prompts for the passphrase if necessary, and returns the recovery request.
     pub fn read(self) -> Result<Recovery> {
         let Self { repository, point, server, all, advertise, manager, keys, dry_run } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -8,7 +8,7 @@ use api::{
 use std::time::Duration;
 use wire::client::Client;
 
-/// Time between two looks of `--watch`.
+/// The poll interval of `--watch`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const COLUMNS: &[Column<BackupView>] = &[
@@ -36,7 +36,8 @@ pub const POINT_COLUMNS: &[Column<Point>] = &[
     column("HELD", |point| if point.held { "yes" } else { "-" }.to_owned()),
 ];
 
-/// The count, followed by those by period: `7+14d+6m`.
+/// Formats the retention policy: the number of restore points, followed by the daily, weekly and monthly counts, as in
+/// `7+14d+6m`.
 fn format_retention(view: &BackupView) -> String {
     let periods = [(view.keep_daily, 'd'), (view.keep_weekly, 'w'), (view.keep_monthly, 'm')];
     periods
@@ -62,7 +63,7 @@ fn state(BackupView { status, activity, next, .. }: &BackupView) -> &'static str
     }
 }
 
-/// Prints the list, the warnings, and the reason of each failure.
+/// Prints the table of backups, their warnings, and the reason for each failure.
 pub async fn list_backups(client: &Client, args: &ListArgs) -> Result<u8> {
     let mut shown = None;
     loop {

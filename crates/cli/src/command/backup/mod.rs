@@ -1,4 +1,4 @@
-//! Backups: schedules that save data to a restic repository, and prove that it can be restored.
+//! `roost backup`: scheduled backups to a restic repository, with test restores that verify them.
 
 mod args;
 mod list;
@@ -23,7 +23,7 @@ use http::Method;
 use serde::de::IgnoredAny;
 use wire::client::Client;
 
-/// Runs a command about backups.
+/// Runs a `roost backup` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
@@ -67,7 +67,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     if args.detach || args.paused { Ok(0) } else { wait::wait_and_report(client, &name, &Status::default(), true).await }
 }
 
-/// A bare name means the database, container or volume that has it. It means a job only if none of those has it.
+/// Resolves the subject of a backup. A bare name selects the database, container or volume with that name, and a job only if
+/// there is none of those.
 async fn resolve_subject(client: &Client, text: &str) -> Result<Subject> {
     if text.contains('/') || text == "cluster" {
         return text.parse();

@@ -1,4 +1,4 @@
-//! Follows the work of a backup.
+//! Waits for a backup operation to finish, and prints its progress and outcome.
 
 use crate::{output::message, terminal::interrupt::Interrupt};
 use api::{
@@ -8,9 +8,8 @@ use api::{
 use std::{collections::BTreeSet, time::Duration};
 use wire::client::Client;
 
-/// Time between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Least time between two lines of progress.
+/// The minimum time between two progress lines.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
@@ -18,7 +17,8 @@ pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
     found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))
 }
 
-/// Waits until the work has ended, and says what is new since `before`. `is_scheduled`: the work may not have begun yet.
+/// Waits until the operation has finished, and prints the outcomes that are new since `before`. Set `is_scheduled` if the
+/// operation may not have started yet.
 pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
     let (mut interrupt, goes_on) = (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} goes on")));
     let news = tokio::select! {
@@ -28,7 +28,7 @@ pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_s
     if news.is_empty() {
         return Err(Error::failed(format!("backup {name} was cut off by a restart of the manager: repeat the command")));
     }
-    // A run and its proof have the same warnings.
+    // A run and its test restore report the same warnings, so print each only once.
     let mut shown = BTreeSet::new();
     for Outcome { summary, error, took, warnings, .. } in news {
         summary.iter().for_each(|summary| message::done(&format!("{summary}   {took}")));
@@ -44,7 +44,7 @@ async fn poll_until_finished(client: &Client, name: &Name, before: &Status, is_s
     let (mut said, mut when) = (String::new(), base::env::instant());
     loop {
         let BackupView { activity, status, every, .. } = fetch_view(client, name).await?;
-        // With a short schedule the next run may begin before this one is seen to have ended.
+        // With a short interval, the next run may start before a poll has seen this one finish.
         let is_due = status.run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
         let is_over = status.expiry != before.expiry || status.restore != before.restore;
         let news = new_outcomes(status, before);

@@ -9,10 +9,10 @@ use api::{
 use futures_util::{Stream, StreamExt as _};
 use std::{collections::VecDeque, time::Duration};
 
-/// Lines of output that are shown after a failure.
+/// The number of output lines that are shown after a failure.
 const TAIL_LINES: usize = 15;
 
-/// Follows a build or pull until the image exists, and returns it with the time that it took.
+/// Follows a build or pull on a single progress line. Returns the image and the time taken.
 pub async fn follow_on_one_line<S>(lines: S, name: &str) -> Result<(ImageRecord, Duration)>
 where
     S: Stream<Item = Result<ImageProgress>> + Unpin,

@@ -1,4 +1,4 @@
-//! The folder of a build as an archive, without what `.dockerignore` lists.
+//! Packs the build context into a tar archive, without the files that `.dockerignore` lists.
 
 use api::image::build::CONTEXT;
 use recipe::Ignore;
@@ -10,10 +10,10 @@ use std::{
 };
 use tarball::pack::{Inclusion, Options, Packer};
 
-/// Bytes handed on at once.
+/// The size of the archive's write buffer.
 const BUFFER_BYTES: usize = 1 << 16;
 
-/// Writes a folder.
+/// Writes the context directory to `to` as a tar archive, without the ignored files.
 pub fn pack(folder: &Path, ignore: &Ignore, to: File) -> io::Result<()> {
     let choose = |path: &Path| select_path(ignore, &path.strip_prefix(CONTEXT).unwrap_or(path).to_string_lossy());
     let options = Options { whole_seconds: true, filter: Some(&choose), ..Options::default() };
@@ -22,7 +22,7 @@ pub fn pack(folder: &Path, ignore: &Ignore, to: File) -> io::Result<()> {
     out.finish()
 }
 
-/// In a directory that is ignored there may be something that is not.
+/// Decides how much of `path` to pack. An ignored directory is still searched if it may contain files that are not ignored.
 fn select_path(ignore: &Ignore, path: &str) -> Inclusion {
     match (ignore.ignores(path), ignore.prunes(path)) {
         (false, _) => Inclusion::Include,
@@ -31,7 +31,7 @@ fn select_path(ignore: &Ignore, path: &str) -> Inclusion {
     }
 }
 
-/// Writes files that are at hand, by their paths.
+/// Writes in-memory files, given as pairs of path and contents, to `to` as a tar archive.
 pub fn pack_files(files: &[(String, Vec<u8>)], to: File) -> io::Result<()> {
     let mut out = Packer::new(BufWriter::with_capacity(BUFFER_BYTES, to), Options::default());
     for (path, content) in files {

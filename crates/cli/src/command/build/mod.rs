@@ -1,4 +1,4 @@
-//! `build`: an image out of a Dockerfile or a recipe, and the folder it lies in.
+//! `roost build`: builds an image from a Dockerfile or recipe and its context directory.
 
 mod compact_progress;
 mod context;
@@ -43,73 +43,74 @@ use std::{
 use stdin_context::StdinContext;
 use wire::client::{Client, Lines};
 
-/// Files that are looked for, in this order.
+/// The default names of the build file, in the order in which they are tried.
 const DEFAULT_BUILD_FILES: [&str; 3] = ["Dockerfile", "roost.recipe", "Recipe"];
-/// Most bytes of one secret.
+/// The maximum size of one build secret.
 const MAX_SECRET_BYTES: u64 = 500 << 10;
 
 /// Build an image from a Dockerfile or a recipe
 ///
-/// The file is Dockerfile in the folder, else roost.recipe, else Recipe. What .dockerignore lists is not sent.
+/// The build file is the first of Dockerfile, roost.recipe and Recipe that exists in the context directory. Files listed in
+/// .dockerignore are not sent.
 ///
 /// Example: roost build ./site -t site:2
 #[derive(Args)]
 pub struct BuildArgs {
-    /// The folder that files are copied from; - for a Dockerfile or a tar archive on standard input
+    /// The build context directory, or - to read a Dockerfile or a tar archive from standard input
     #[arg(default_value = ".")]
     pub folder: PathBuf,
-    /// Name of the image, and further names; the folder's when absent
+    /// Name of the image; repeat for additional names (default: the directory's name)
     #[arg(short = 't', long = "tag", value_name = "NAME")]
     pub names: Vec<String>,
-    /// The file; - for standard input
+    /// The Dockerfile or recipe, or - for standard input
     #[arg(short, long)]
     pub file: Option<PathBuf>,
     /// Stop at this stage
     #[arg(long, value_name = "STAGE")]
     pub target: Option<String>,
-    /// An argument of the build; its value is taken from the environment when absent
+    /// Set a build argument; without a value, the value comes from the environment
     #[arg(long, value_name = "NAME=VALUE")]
     pub build_arg: Vec<String>,
-    /// What steps may read and the image does not keep
+    /// Expose a secret to build steps without storing it in the image
     #[arg(long, value_name = "id=NAME,src=FILE")]
     pub secret: Vec<String>,
     /// Label the image
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub label: Vec<String>,
-    /// Get images that it is made of anew, since they may be newer
+    /// Pull the base images again, in case there are newer versions
     #[arg(long)]
     pub pull: bool,
-    /// Refuse to build for other machines than the cluster's: linux/amd64
+    /// Fail if the image is not for this platform, such as linux/amd64; only the cluster's platform can be built
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
-    /// Write the image's digest into a file
+    /// Write the image's digest to this file
     #[arg(long, value_name = "FILE")]
     pub iidfile: Option<PathBuf>,
-    /// Push it to the registry in its name
+    /// Push the image to the registry given in its name
     #[arg(long)]
     pub push: bool,
-    /// Keep it in the cluster, as ever
+    /// Accepted for Docker compatibility; the image is always stored in the cluster
     #[arg(long)]
     pub load: bool,
-    /// Leave no containers of its steps behind, as ever
+    /// Accepted for Docker compatibility; intermediate containers are always removed
     #[arg(long)]
     pub rm: bool,
-    /// The same when a step fails
+    /// Accepted for Docker compatibility; intermediate containers are also removed after a failure
     #[arg(long)]
     pub force_rm: bool,
-    /// Do every step again
+    /// Do not use the build cache
     #[arg(long)]
     pub no_cache: bool,
-    /// app or system; as the file says when absent
+    /// Type of the image (default: the type set in the build file)
     #[arg(long = "type", value_enum, value_name = "TYPE")]
     pub kind: Option<Type>,
     /// Server to build on
     #[arg(long)]
     pub server: Option<Name>,
-    /// Say nothing but how it ends
+    /// Hide the build's progress, and print only the image's digest
     #[arg(short, long)]
     pub quiet: bool,
-    /// How it is shown
+    /// Style of the progress output
     #[arg(long, value_enum, value_name = "HOW")]
     pub progress: Option<ProgressArg>,
     #[command(flatten)]
@@ -120,12 +121,12 @@ pub struct BuildArgs {
     pub change: DryRunArgs,
 }
 
-/// Kinds of images.
+/// The image types that `--type` accepts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Type {
-    /// Runs a program
+    /// An application container, which runs one program
     App,
-    /// Runs a whole system with its own init
+    /// A system container, which runs a whole system with its own init
     System,
 }
 
@@ -138,7 +139,7 @@ impl From<Type> for ContainerKind {
     }
 }
 
-/// `roost build`.
+/// Runs `roost build`.
 pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
     args.unneeded.report()?;
     let given = (args.folder.as_os_str() == "-").then(StdinContext::read).transpose()?;
@@ -197,7 +198,8 @@ pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// Who asks the registries that the build's images come from, as far as they are not here already: a login may cost a person's answer.
+/// Returns the logins for the registries that the build must pull from. Images that the cluster already has are skipped, because
+/// looking up a login may prompt the user.
 async fn registry_logins(client: &Client, plan: &Plan) -> Result<BTreeMap<String, Login>> {
     let here: Vec<ImageRecord> = client.get(path::IMAGES).await?;
     let is_here = |name: &str| normalise(name).is_ok_and(|name| here.iter().any(|image| image.name == name));
@@ -208,7 +210,7 @@ async fn registry_logins(client: &Client, plan: &Plan) -> Result<BTreeMap<String
     Ok(one_of_each.into_iter().filter_map(login).collect())
 }
 
-/// `KEY=VALUE`, or a key alone, whose value is empty.
+/// Parses labels of the form `KEY=VALUE`. A key alone gets an empty value.
 fn parse_labels(typed: &[String]) -> BTreeMap<String, String> {
     typed
         .iter()
@@ -217,7 +219,8 @@ fn parse_labels(typed: &[String]) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Pulls what the build begins or copies from, unless it is a base system of the cluster's own making, or an image made here.
+/// Pulls the images that the build starts or copies from, except base systems that the cluster bootstraps itself. If a pull fails
+/// and the cluster has the image, that copy is used.
 async fn pull_base_images(client: &Client, plan: &Plan) -> Result<()> {
     for (name, _) in plan.images().into_iter().filter(|(name, _)| !image::is_base_system(name)) {
         if let Err(error) = image::pull(client, &image::pull_request(&name)).await {
@@ -229,7 +232,7 @@ async fn pull_base_images(client: &Client, plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Builds an image of files that are at hand: an app's recipe and what it copies.
+/// Builds an image from in-memory files, such as an app's recipe and the files that it copies.
 pub async fn build_files(
     client: &Client,
     request: BuildRequest,
@@ -242,19 +245,20 @@ pub async fn build_files(
     step_progress::follow(lines, &full, ProgressArg::Auto).await.map(|(image, _)| image)
 }
 
-/// What will be done. What is wrong in the file is said before anything is sent.
+/// Parses and plans the build locally, so that errors in the build file are reported before anything is sent.
 pub fn plan(request: &BuildRequest) -> Result<Plan> {
     let recipe = recipe::read(Kind::from_file_name(&request.file), &request.text)?;
     let options = Options {
         target: request.target.clone(),
         build_args: request.build_args.clone(),
-        // Which it is decides nothing here.
+        // The choice of platform does not matter for this local check.
         ..Options::new(Platform::linux("amd64"))
     };
     Ok(Plan::new(&recipe.build, &options)?)
 }
 
-/// Makes what the build begins from and is not there yet, where it is a distribution's base system. All else is the builder's to get.
+/// Bootstraps the distribution base systems that the build starts from and that the cluster lacks. The builder fetches all other
+/// images itself.
 async fn ensure_base_systems(client: &Client, plan: &Plan, server: Option<&Name>) -> Result<()> {
     let mut needed: Vec<String> = plan.images().into_iter().map(|(name, _)| name).collect();
     needed.retain(|name| image::is_base_system(name));
@@ -269,7 +273,7 @@ async fn ensure_base_systems(client: &Client, plan: &Plan, server: Option<&Name>
     Ok(())
 }
 
-/// Sends request and context, and gives what is said about it.
+/// Uploads the build request and context, and returns the stream of progress messages.
 async fn send(
     client: &Client,
     request: &BuildRequest,
@@ -289,7 +293,7 @@ async fn send(
     let sending = client.upload(Method::POST, &target, tokio::fs::File::from_std(File::from(reader)));
     let (packed, sent) = tokio::join!(packing, sending);
     match packed.map_err(Error::failed)? {
-        // An answer says more than that it came before all was sent.
+        // A broken pipe only means that the server replied before the upload ended. Its reply is more useful than that error.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(Error::failed(format!("the build's folder cannot be read: {error}")))
         }
@@ -307,7 +311,7 @@ fn resolve_context_dir(path: &Path) -> Result<PathBuf> {
     }
 }
 
-/// The file to build, its name and what is in it.
+/// Finds the Dockerfile or recipe, and returns its file name and contents.
 fn read_build_file(folder: &Path, requested: Option<&Path>) -> Result<(String, String)> {
     let path = match requested {
         Some(path) if path.as_os_str() == "-" => return Ok(("Dockerfile".to_owned(), input::text(path)?)),
@@ -325,7 +329,7 @@ fn read_build_file(folder: &Path, requested: Option<&Path>) -> Result<(String, S
     Ok((name, text))
 }
 
-/// The image's name by the folder's: what cannot be part of one becomes a hyphen.
+/// Derives an image name from the directory's name. Characters that are invalid in an image name become hyphens.
 fn default_image_name(folder: &Path) -> Result<String> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let name: String = name.chars().map(|c| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' }).collect();
@@ -336,7 +340,7 @@ fn default_image_name(folder: &Path) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// `NAME=VALUE`, or a name whose value is in the environment.
+/// Parses a `--build-arg`: `NAME=VALUE`, or a name whose value comes from the environment.
 fn parse_build_arg(text: &str) -> Result<(String, String)> {
     let (name, value) = match text.split_once('=') {
         Some((name, value)) => (name, value.to_owned()),
@@ -351,7 +355,7 @@ fn parse_build_arg(text: &str) -> Result<(String, String)> {
     if name.is_empty() { Err(Error::usage(format!("--build-arg {text} has no name"))) } else { Ok((name.to_owned(), value)) }
 }
 
-/// `id=NAME,src=FILE` or `id=NAME,env=VARIABLE`.
+/// Parses a `--secret` (`id=NAME,src=FILE` or `id=NAME,env=VARIABLE`) and reads its value.
 fn parse_secret(text: &str) -> Result<(String, Secret)> {
     let wrong = |why: &str| Error::usage(format!("--secret {text}: {why}: write id=NAME,src=FILE"));
     let (mut id, mut src, mut env) = (None, None, None);
@@ -381,7 +385,7 @@ fn parse_secret(text: &str) -> Result<(String, Secret)> {
     Ok((id.to_owned(), Secret(STANDARD.encode(bytes))))
 }
 
-/// What is not sent: the file's own list, else the folder's.
+/// Reads the ignore patterns from `<build file>.dockerignore` if it exists, otherwise from the context's `.dockerignore`.
 fn read_ignore_file(folder: &Path, file: &Path) -> Result<Ignore> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let own = match file.parent().filter(|_| file.components().count() > 1) {
@@ -391,7 +395,7 @@ fn read_ignore_file(folder: &Path, file: &Path) -> Result<Ignore> {
     let list = [own, folder.join(".dockerignore")].into_iter().find(|path| path.is_file());
     let Some(path) = list else { return Ok(Ignore::default()) };
     let text = input::text(&path)?;
-    // A pattern that is joined to the line before it would exclude nothing.
+    // Reject unusual line endings: a pattern that is joined to the previous line would exclude nothing.
     api::primitives::text::entries(&text, &input::name(&path))?;
     Ok(Ignore::parse(&text)?)
 }

@@ -1,4 +1,4 @@
-//! Flags about the commands of a build: how much they may use, and what is around them.
+//! Flags that set resource limits, networking and security options for a build's `RUN` commands.
 
 use crate::pod_flags::{LimitArgs, SecurityArg, parse_isolation, rights};
 use api::{
@@ -8,52 +8,52 @@ use api::{
 };
 use clap::{Args, ValueEnum};
 
-/// What holds of each command.
+/// The settings that apply to every `RUN` command of a build.
 #[derive(Args, Clone, Default)]
 pub struct CommandsArgs {
-    /// Memory a command may use
+    /// Memory limit for each RUN command
     #[arg(short, long, value_name = "SIZE")]
     pub memory: Option<Bytes>,
-    /// Memory and swap space together; -1 for as much as there is
+    /// Limit for memory plus swap; -1 for unlimited swap
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     pub memory_swap: Option<Swap>,
-    /// Processor time in microseconds that a command may use in each period
+    /// CPU time in microseconds that a RUN command may use per period
     #[arg(long, value_name = "MICROSECONDS", allow_negative_numbers = true)]
     pub cpu_quota: Option<i64>,
-    /// Length of a period for --cpu-quota, in microseconds; 100000 when absent
+    /// Length of the period for --cpu-quota, in microseconds (default: 100000)
     #[arg(long, value_name = "MICROSECONDS", requires = "cpu_quota", value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
     pub cpu_period: Option<u32>,
-    /// Its weight when processor time is short; 1024 when absent
+    /// Relative CPU weight under contention (default: 1024)
     #[arg(short, long, value_name = "WEIGHT")]
     pub cpu_shares: Option<u32>,
-    /// Cores a command may run on: 0-2,5
+    /// CPU cores that RUN commands may use, such as 0-2,5
     #[arg(long, value_name = "CORES")]
     pub cpuset_cpus: Option<String>,
-    /// Memory nodes its memory is taken from: 0-1
+    /// NUMA memory nodes that RUN commands may use, such as 0-1
     #[arg(long, value_name = "NODES")]
     pub cpuset_mems: Option<String>,
-    /// Size of /dev/shm; 64M when absent
+    /// Size of /dev/shm (default: 64M)
     #[arg(long, value_name = "SIZE")]
     pub shm_size: Option<Bytes>,
-    /// A limit of each of its processes: nofile=1024:4096
+    /// Set a ulimit for RUN commands, such as nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     pub ulimit: Vec<UlimitArg>,
-    /// A line of its /etc/hosts, which the image does not keep: db:10.0.0.7, or host-gateway for the server's address
+    /// Add an /etc/hosts entry for the build only, such as db:10.0.0.7; host-gateway stands for the server's address
     #[arg(long, value_name = "HOST:IP")]
     pub add_host: Vec<HostEntry>,
-    /// Network of commands that name none: default, with a way out; none; or host for the server's own
+    /// Network for RUN commands that set none: default (outbound access), none, or host (the server's network)
     #[arg(long, value_name = "NAME")]
     pub network: Option<String>,
-    /// no-new-privileges[=false], seccomp=unconfined, systempaths=unconfined
+    /// Security option: no-new-privileges[=false], seccomp=unconfined or systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     pub security_opt: Vec<SecurityArg>,
-    /// How commands are kept apart: default, the one way there is on Linux
+    /// Isolation technology; Linux supports only default
     #[arg(long, value_name = "KIND", value_parser = parse_isolation)]
     pub isolation: Option<()>,
 }
 
 impl CommandsArgs {
-    /// As the API wants them.
+    /// Converts the flags to the API type.
     pub fn commands(&self) -> Result<BuildRunOptions> {
         let limits = LimitArgs {
             memory: self.memory,
@@ -85,16 +85,16 @@ impl CommandsArgs {
     }
 }
 
-/// How a build is shown.
+/// The style of a build's progress output.
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum ProgressArg {
-    /// A line for each step, and on a terminal what is under way
+    /// One line per step, plus a live progress line on a terminal
     #[default]
     #[value(alias = "tty")]
     Auto,
-    /// Only lines for each step
+    /// One line per step, without a live progress line
     Plain,
-    /// Only how it ends
+    /// Only the final result
     #[value(alias = "none")]
     Quiet,
 }

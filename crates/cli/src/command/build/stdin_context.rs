@@ -1,4 +1,4 @@
-//! What `build -` is given on standard input, as in docker: a Dockerfile, or a whole folder as a tar archive.
+//! Reads the build context of `roost build -` from standard input. As in Docker, it is a Dockerfile or a tar archive.
 
 use api::{Error, Result};
 use flate2::read::MultiGzDecoder;
@@ -9,16 +9,16 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Bytes from which a tar archive is known: its first header (tar(5)).
+/// The size of a tar header (tar(5)). This many bytes are enough to recognise a tar archive.
 const TAR_HEADER_BYTES: usize = 512;
 
-/// A folder that goes when the build is over.
+/// A build context read from standard input into a temporary directory, which is deleted on drop.
 pub struct StdinContext(TempDir);
 
 type Input = Chain<Cursor<Vec<u8>>, StdinLock<'static>>;
 
 impl StdinContext {
-    /// Reads standard input to its end.
+    /// Reads all of standard input and unpacks it into a temporary directory.
     pub fn read() -> Result<Self> {
         let failed =
             |error: io::Error| Error::usage(format!("standard input is neither a Dockerfile nor a tar archive: {error}"));
@@ -38,7 +38,7 @@ impl StdinContext {
         Ok(Self(folder))
     }
 
-    /// Where it is.
+    /// The path of the temporary directory.
     pub fn path(&self) -> &Path {
         self.0.path()
     }

@@ -1,4 +1,4 @@
-//! A build as people see it: a line for each step, and what commands say below it.
+//! Prints the progress of a build: one line per step, followed by the output of its command.
 
 use super::run_flags::ProgressArg;
 use crate::progress::{ProgressLine, next_image_progress};
@@ -9,7 +9,7 @@ use api::{
 use futures_util::Stream;
 use std::time::Duration;
 
-/// Shows how it goes until it ends.
+/// Prints a build's progress until it finishes. Returns the image and the time taken.
 pub async fn follow<S>(mut lines: S, name: &str, how: ProgressArg) -> Result<(ImageRecord, Duration)>
 where
     S: Stream<Item = Result<ImageProgress>> + Unpin,
@@ -46,7 +46,7 @@ where
     Err(Error::unreachable("the connection broke off before the image was there"))
 }
 
-/// A line for what has to be said.
+/// Formats a step or a line of command output. Returns `None` for other progress messages.
 fn format_progress(progress: &ImageProgress) -> Option<String> {
     match progress {
         ImageProgress::Step { number, of, text, cached } => {

@@ -1,4 +1,4 @@
-//! Containers as they stand, as images, as other containers, and as snapshots to go back to.
+//! `roost commit`, `clone` and `snapshot`: save a container's current files as an image, a new container or a snapshot.
 
 mod schedule;
 
@@ -21,10 +21,10 @@ use serde::Serialize;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Flag of commands that read a container.
+/// The `--pause` flag of commands that read a container's files.
 #[derive(Args, Clone)]
 pub struct PauseArgs {
-    /// Hold it still while it is read
+    /// Freeze the container while its files are read
     #[arg(
         long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1,
         default_missing_value = "true", require_equals = true
@@ -39,17 +39,17 @@ pub struct PauseArgs {
 /// Example: roost commit -m first c1 web:2
 #[derive(Args)]
 pub struct CommitArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     pub target: String,
     /// Name of the image
     pub image: String,
-    /// What it is, for its history
+    /// Commit message for the image's history
     #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub message: String,
-    /// Who made it, as a label of the image
+    /// Author, stored as a label of the image
     #[arg(short, long, value_name = "NAME")]
     pub author: Option<String>,
-    /// An instruction of a Dockerfile that changes how it is run: CMD, ENV, EXPOSE, USER…
+    /// Apply a Dockerfile instruction to the image: CMD, ENV, EXPOSE, USER…
     #[arg(short = 'c', long = "change", value_name = "INSTRUCTION")]
     pub changes: Vec<String>,
     #[command(flatten)]
@@ -65,11 +65,11 @@ pub struct CommitArgs {
 /// Example: roost clone c1 s3:c2 --start
 #[derive(Args)]
 pub struct CloneArgs {
-    /// [server:]container
+    /// The container to copy, as [server:]name
     pub from: String,
-    /// [server:]name of the new one
+    /// The new container, as [server:]name
     pub to: String,
-    /// Start it
+    /// Start the new container
     #[arg(long)]
     pub start: bool,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub struct CloneArgs {
 
 /// Take, list and restore snapshots of a container's files
 ///
-/// A snapshot is an image of the container: image list -a shows it.
+/// A snapshot is stored as an image, so `image list -a` shows it.
 ///
 /// Example: roost snapshot c1 before
 #[derive(Args)]
@@ -88,10 +88,10 @@ pub struct CloneArgs {
 pub struct SnapshotArgs {
     #[command(subcommand)]
     pub command: Option<SnapshotCommand>,
-    /// [server:]container
+    /// The container, as [server:]name
     #[arg(required = true)]
     pub target: Option<String>,
-    /// Name of the snapshot; snap0, snap1… when absent
+    /// Name of the snapshot (default: snap0, snap1, …)
     pub name: Option<String>,
     #[command(flatten)]
     pub keeping: schedule::SnapshotOptions,
@@ -101,14 +101,14 @@ pub struct SnapshotArgs {
     pub change: DryRunArgs,
 }
 
-/// Keep a container's files as they are now
+/// Take a snapshot of a container's files
 ///
 /// Example: roost snapshot c1 before
 #[derive(Args)]
 pub struct AddArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     pub target: String,
-    /// Name of the snapshot; snap0, snap1… when absent
+    /// Name of the snapshot (default: snap0, snap1, …)
     pub name: Option<String>,
     #[command(flatten)]
     pub keeping: schedule::SnapshotOptions,
@@ -130,23 +130,25 @@ pub enum SnapshotCommand {
     Delete(DeleteArgs),
 }
 
-/// List the snapshots of a container, or all there are
+/// List the snapshots of one container, or of all containers
 ///
 /// Example: roost snapshot list c1
 #[derive(Args)]
 pub struct SnapshotListArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     pub target: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Put a container back as it was: it is stopped, what it changed since is lost, and it runs again if it ran
+/// Restore a container from a snapshot
+///
+/// The container is stopped, and its changes since the snapshot are lost. If it was running, it is started again.
 ///
 /// Example: roost snapshot restore c1 before
 #[derive(Args)]
 pub struct RestoreArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     pub target: String,
     /// Name of the snapshot
     pub name: String,
@@ -159,7 +161,7 @@ pub struct RestoreArgs {
 /// Example: roost snapshot delete c1 before
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     pub target: String,
     /// Name of the snapshot
     pub name: String,
@@ -171,17 +173,17 @@ fn container_path(target: &str) -> String {
     format!("{}/{}", path::CONTAINERS, path::segment(target))
 }
 
-/// Asks for something whose progress comes as lines; the image it ended with.
+/// Sends a request that produces an image, and shows its progress. Returns the image and the time taken.
 async fn request_image<B: Serialize>(client: &Client, path: &str, body: &B, name: &str) -> Result<(ImageRecord, Duration)> {
     let body = serde_json::to_vec(body).map_err(|error| Error::failed(error.to_string()))?;
     let headers = [("content-type", "application/json".to_owned())];
     image::wait_for_image(client.lines(Method::POST, path, Some(body.into()), &headers).await?, name).await
 }
 
-/// Instructions that change how an image is run, and no files of it.
+/// The Dockerfile instructions that `--change` accepts. They change an image's configuration, not its files.
 const CONFIG_INSTRUCTIONS: [&str; 8] = ["CMD", "ENTRYPOINT", "ENV", "EXPOSE", "LABEL", "USER", "VOLUME", "WORKDIR"];
 
-/// `roost commit`.
+/// Runs `roost commit`.
 pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
     let is_change = |text: &String| {
         let word = text.split_whitespace().next().unwrap_or_default().to_uppercase();
@@ -206,7 +208,7 @@ pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
     };
     let is_changed = changed.text.contains('\n');
     if is_changed {
-        // What is wrong in them is said before anything is made.
+        // Report errors in the `--change` instructions before the image is created.
         build::plan(&changed)?;
     }
     if request.dry_run {
@@ -221,7 +223,7 @@ pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// `roost clone`.
+/// Runs `roost clone`.
 pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     let (server, name) = run::parse_server_and_name(&args.to, None)?;
     let path = format!("{}/clone", container_path(&args.from));
@@ -230,7 +232,7 @@ pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     if dry_run {
         return print_dry_run(&client.send(Method::POST, &path, &request).await?);
     }
-    // The answer to the real request is a stream of progress, so a dry run fetches the warnings.
+    // The response to the real request is a progress stream, so fetch the warnings with a dry run.
     message::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
     request_image(client, &path, &request, &args.from).await?;
     if !args.start {
@@ -250,7 +252,7 @@ pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// `roost snapshot`.
+/// Runs `roost snapshot`.
 pub async fn snapshot(client: &Client, args: SnapshotArgs) -> Result<u8> {
     match (args.command, args.target) {
         (Some(SnapshotCommand::Add(args)), _) => add(client, args).await,
@@ -319,7 +321,7 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
         return Ok(0);
     }
     let judge = |view: &ContainerView| match view.id {
-        // The instance as it was is still on its way out, or the new one is not placed yet.
+        // The old instance is still being removed, or the new one has not been placed yet.
         id if id == before.id || id.is_none() => WaitState::Pending { done: 0, total: 1, message: "restoring".to_owned() },
         _ if was_running(&before) => progress::running_state(view),
         _ => WaitState::Reached,
@@ -337,7 +339,7 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// Whether it is started again.
+/// Whether the container was running before the restore, in which case it is started again.
 fn was_running(before: &ContainerView) -> bool {
     before.phase == Some(api::report::Phase::Running)
 }

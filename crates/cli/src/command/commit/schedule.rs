@@ -14,7 +14,7 @@ use wire::client::Client;
 
 #[derive(Args)]
 pub struct SnapshotOptions {
-    /// Include its volumes; a restore then puts them back too
+    /// Include the container's volumes, so that a restore also restores them
     #[arg(long)]
     pub volumes: bool,
     /// Delete the snapshot after this time
@@ -24,20 +24,20 @@ pub struct SnapshotOptions {
 
 /// Take snapshots of a container on a schedule, or show its schedule
 ///
-/// They expire after 7 intervals by default.
+/// By default, scheduled snapshots expire after 7 intervals.
 ///
 /// Example: roost snapshot schedule c1 --every 6h --expire 7d --volumes
 #[derive(Args)]
 #[command(mut_arg("volumes", |arg| arg.requires("every")), mut_arg("expire", |arg| arg.requires("every")))]
 pub struct ScheduleArgs {
-    /// [server:]container
+    /// The container, as [server:]name
     target: String,
-    /// Take one so often; 0 ends the schedule
+    /// Interval between snapshots; 0 removes the schedule
     #[arg(long, value_name = "DURATION")]
     every: Option<Span>,
     #[command(flatten)]
     keeping: SnapshotOptions,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     output: Format,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `cp`: files to and from containers, as tar underneath.
+//! `roost cp`: copies files to and from containers as tar streams.
 
 use crate::{client::change::print_planned_action, input::read_error};
 use api::{Error, Reason, Result, path};
@@ -25,17 +25,18 @@ use wire::client::Client;
 
 /// Copy files into a container, or out of it
 ///
-/// A folder goes into a folder that is there, or takes the name that is not there; folder/. means what is in it.
-/// In place of a path here, - is a tar archive: on standard output, or on standard input, to be unpacked in a folder of the container.
+/// If the destination is an existing directory, the source is copied into it; otherwise the copy gets the destination's name.
+/// dir/. means the contents of dir. Use - instead of a local path to write a tar archive to standard output, or to unpack one
+/// from standard input into a directory of the container.
 ///
 /// Example: roost cp ./site s2:c1:/srv, roost cp dist/. web:/var/www, roost cp web/1:/etc/hostname .
 ///
 /// Example: roost cp c1:/etc - | roost cp - c2:/srv
 #[derive(Args)]
 pub struct CpArgs {
-    /// A path here, or [server:]container:/path
+    /// The source: a local path, or [server:]container:/path
     pub from: OsString,
-    /// A path here, or [server:]container:/path
+    /// The destination: a local path, or [server:]container:/path
     pub to: OsString,
     #[command(flatten)]
     pub manner: CopyOptions,
@@ -43,33 +44,34 @@ pub struct CpArgs {
     pub change: crate::parser::flags::DryRunArgs,
 }
 
-/// How files are copied.
+/// The flags that control how files are copied.
 #[derive(Args, Clone, Copy)]
 pub struct CopyOptions {
-    /// Files that come here belong to whom they belong there, not to you; those that go there always keep their owners
+    /// Keep the owners of files copied out of a container; files copied into one always keep their owners
     #[arg(short, long)]
     pub archive: bool,
-    /// Copy what a link leads to, not the link
+    /// If the source is a symbolic link, copy its target
     #[arg(short = 'L', long)]
     pub follow_link: bool,
-    /// Say nothing of how it goes, as ever
+    /// Accepted for Docker compatibility; progress is never shown
     #[arg(short, long)]
     pub quiet: bool,
 }
 
-/// Bytes handed on at once.
+/// The size of the archive's write buffer.
 const BUFFER_BYTES: usize = 64 << 10;
-/// What stands for standard input or output, as in tar(1).
+/// The path that means standard input or output, as in tar(1).
 const STDIO_PATH: &str = "-";
 
-/// One end of a copy.
+/// The source or destination of a copy.
 #[derive(Debug, PartialEq, Eq)]
 enum Location {
     Local(PathBuf),
     Container { target: String, path: String },
 }
 
-/// `s2:c1:/etc` and `c1:/etc` are in a container; `./a`, `/a` and `a` are here. The last `:/` divides.
+/// Parses a source or destination. `s2:c1:/etc` and `c1:/etc` are in a container; `./a`, `/a` and `a` are local. The last `:/`
+/// separates the container from the path.
 fn parse_location(text: &OsStr) -> Result<Location> {
     let bytes = text.as_bytes();
     match bytes.windows(2).rposition(|pair| pair == b":/") {
@@ -83,7 +85,7 @@ fn parse_location(text: &OsStr) -> Result<Location> {
     }
 }
 
-/// A place in a container.
+/// A path in a container.
 #[derive(Clone, Copy)]
 struct ContainerPath<'a> {
     target: &'a str,
@@ -94,7 +96,7 @@ fn archive_url(target: &str, inside: &str) -> String {
     format!("{}/{}/archive?path={}", path::CONTAINERS, path::segment(target), path::segment(inside))
 }
 
-/// `roost cp`.
+/// Runs `roost cp`.
 pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
     match (parse_location(&args.from)?, parse_location(&args.to)?) {
         (Location::Local(_), Location::Container { target, .. }) | (Location::Container { target, .. }, Location::Local(_))
@@ -124,7 +126,7 @@ pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
     }
 }
 
-/// The archive as it comes.
+/// Writes a path in a container to standard output as a tar archive.
 async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: inside }: ContainerPath<'_>) -> Result<()> {
     if std::io::stdout().is_terminal() {
         return Err(Error::usage("a tar archive is nothing for a terminal: lead standard output into a file or a program"));
@@ -135,13 +137,13 @@ async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: 
     out.flush().await.map_err(broken)
 }
 
-/// A name that something can have: `what` says where it was looked for.
+/// Returns the last component of `path`, or a usage error that quotes `what` if there is none.
 fn last_component(path: &Path, what: &str) -> Result<OsString> {
     let name = path.file_name().map(OsStr::to_owned);
     name.ok_or_else(|| Error::usage(format!("{what:?} names no file or folder: end it with a name")))
 }
 
-/// As for cp(1) and docker: `folder/.` means what is in it.
+/// Whether a path ends in `/.`, which means the contents of the directory, as in cp(1) and Docker.
 fn means_contents(path: &OsStr) -> bool {
     let text = path.as_bytes();
     let end = text.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);
@@ -149,17 +151,17 @@ fn means_contents(path: &OsStr) -> bool {
     text == b"." || text.ends_with(b"/.")
 }
 
-/// What is at a place in a container.
+/// The kind of file at a path in a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PathKind {
     Missing,
     Directory,
-    /// Anything but a folder, or a link to one.
+    /// Anything that is neither a directory nor a link to a directory.
     File,
 }
 
 async fn stat_in_container(client: &Client, target: &str, inside: &str) -> Result<PathKind> {
-    // So a link to a folder is one: `cp tool c1:/bin` is not to take the place of a link.
+    // The trailing `/.` makes a link to a directory count as a directory: `cp tool c1:/bin` must not replace the link.
     let folder = format!("{}/.", inside.trim_end_matches('/'));
     match client.download(&archive_url(target, &folder)).await {
         Ok(_) => Ok(PathKind::Directory),
@@ -173,19 +175,19 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     Scope::blocking(work).await.map_err(Error::failed)
 }
 
-/// What is copied: a name in a folder here, or a folder itself.
+/// The local file or directory to copy into a container.
 #[derive(Debug, PartialEq, Eq)]
 struct LocalSource {
     parent: PathBuf,
-    /// `.` for the folder itself.
+    /// The entry of `parent` to copy, or `.` for `parent` itself.
     name: OsString,
-    /// What it is called where it goes; None when only its contents go there.
+    /// The name of the copy at the destination. `None` if only the directory's contents are copied.
     target_name: Option<OsString>,
     is_dir: bool,
 }
 
 impl LocalSource {
-    /// A link is taken as a link, unless a slash or `/.` follows.
+    /// Resolves a local path. A symbolic link is copied as a link, unless the path ends in `/` or `/.`.
     fn resolve(from: &Path) -> Result<Self> {
         let whole = from.display().to_string();
         let through =
@@ -205,20 +207,21 @@ impl LocalSource {
         }
         let target_name = match means_contents(from.as_os_str()) {
             true => None,
-            // `..` has a name as well.
+            // Canonicalise the path, so that `..` also yields a name.
             false => from.canonicalize().ok().and_then(|from| from.file_name().map(OsStr::to_owned)),
         };
         Ok(Self { parent: from.to_owned(), name: ".".into(), target_name, is_dir })
     }
 
-    /// The same where a link leads, under the link's name.
+    /// Like `resolve`, but follows a symbolic link and copies its target under the link's name.
     fn resolve_following_links(from: &Path) -> Result<Self> {
         let own = Self::resolve(from)?;
         let real = from.canonicalize().map_err(|error| read_error(&from.display().to_string(), &error))?;
         Ok(if own.name == "." { own } else { Self { target_name: own.target_name, ..Self::resolve(&real)? } })
     }
 
-    /// The folder in the container it goes to, and its name there; an empty one for contents that go to a folder which is there.
+    /// Returns the container directory to copy into, and the name of the copy in it. The name is empty when a directory's
+    /// contents go into an existing directory.
     fn destination(&self, inside: &str, there: PathKind) -> Result<(String, PathBuf)> {
         match there {
             PathKind::Directory => Ok((inside.to_owned(), self.target_name.clone().unwrap_or_default().into())),
@@ -256,14 +259,14 @@ async fn copy_to_container(client: &Client, from: PathBuf, options: CopyOptions,
     let sending = async { client.put_stream(&archive_url(target, &folder), tokio::fs::File::from_std(reader)).await };
     let (packed, sent) = tokio::join!(packing, sending);
     match packed? {
-        // An answer came before all was sent, and says why.
+        // The server replied before the upload ended, and its reply explains why.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => sent,
         Err(error) => Err(Error::failed(format!("cannot copy {}: {error}", from.display()))),
         Ok(()) => sent,
     }
 }
 
-/// A pipe as two files.
+/// Creates a pipe and returns its read and write ends.
 fn pipe() -> Result<(File, File)> {
     let (reader, writer): (OwnedFd, OwnedFd) =
         nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot make a pipe: {error}")))?;
@@ -283,15 +286,15 @@ async fn copy_from_container(client: &Client, from: ContainerPath<'_>, to: PathB
     unpacked.map_err(|error| Error::failed(format!("cannot copy to {whole}: {error}")))
 }
 
-/// Where an archive of a container goes here.
+/// The local destination for an archive that is copied out of a container.
 #[derive(Debug, PartialEq, Eq)]
 struct LocalDestination {
     dir: PathBuf,
-    /// What the archive's entries begin with, unless it is of a whole root.
+    /// The first path component of the archive's entries. `None` if the archive holds the container's whole root.
     top: Option<OsString>,
-    /// What they begin with here; nothing for contents that go to a folder which is there.
+    /// The local name that replaces `top`. Empty when a directory's contents go into an existing directory.
     name: PathBuf,
-    /// Files belong to whom they belong in the archive.
+    /// Whether the files keep the owners recorded in the archive.
     keeps_owners: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What is copied where, as people know it from cp(1) and docker.
+//! Tests that `roost cp` resolves sources and destinations like cp(1) and Docker.
 
 use super::*;
 use api::Kind;
@@ -35,7 +35,8 @@ fn a_dot_at_the_end_means_the_contents() {
     }
 }
 
-/// From, its place in the container, what is there: the folder there and the name in it.
+/// Each case has the local source, the destination in the container and the kind of file there, followed by the expected
+/// directory and name of the copy.
 #[test]
 fn destination_in_a_container_follows_cp_rules() {
     let top = tempfile::tempdir().unwrap();

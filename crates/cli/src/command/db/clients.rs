@@ -1,4 +1,4 @@
-//! The ranges and named clients that may connect to a database instance.
+//! `roost db allow`: the address ranges and named clients that may connect to a database instance.
 
 use super::db_ref;
 use crate::{
@@ -17,7 +17,7 @@ use ipnet::Ipv4Net;
 use std::{fmt, net::Ipv4Addr, str::FromStr};
 use wire::client::Client;
 
-/// A range, one address, or a named client.
+/// A client given on the command line: an address range, a single address, or a name such as `job:web`.
 #[derive(Clone)]
 enum ClientArg {
     Range(Ipv4Net),
@@ -42,55 +42,58 @@ impl fmt::Display for ClientArg {
     }
 }
 
-/// The ranges among these arguments.
+/// Returns the address ranges among the arguments.
 fn ranges(all: &[ClientArg]) -> Vec<Ipv4Net> {
     all.iter().filter_map(|one| if let ClientArg::Range(range) = one { Some(*range) } else { None }).collect()
 }
 
-/// The named clients among these arguments.
+/// Returns the named clients among the arguments.
 fn named_clients(all: &[ClientArg]) -> Vec<DbClient> {
     all.iter().filter_map(|one| if let ClientArg::Named(client) = one { Some(client.clone()) } else { None }).collect()
 }
 
-/// The flag `--allow` of a new instance.
+/// The `--allow` flag of `roost db add`.
 #[derive(Args)]
 pub struct AllowFlag {
-    /// Allow a range, job:NAME, container:NAME, network:NAME, server:NAME or cluster instead of the containers on its servers
+    /// Clients that may connect: a range, job:NAME, container:NAME, network:NAME, server:NAME or cluster (default: the containers
+    /// on the instance's servers)
     #[arg(short, long, value_name = "CLIENT", value_delimiter = ',')]
     allow: Vec<ClientArg>,
 }
 
-/// A range that `--allow` gives.
+/// An address range given with `--allow`.
 pub struct RangeArg(pub Ipv4Net);
 
 impl AllowFlag {
-    /// Its ranges.
+    /// Returns the address ranges given with `--allow`.
     pub fn iter(&self) -> impl Iterator<Item = RangeArg> {
         ranges(&self.allow).into_iter().map(RangeArg)
     }
 
-    /// Its named clients.
+    /// Returns the named clients given with `--allow`.
     pub fn named_clients(&self) -> Vec<DbClient> {
         named_clients(&self.allow)
     }
 }
 
-/// Replace or change the list of clients that may connect, while open connections go on
+/// Replace or change the list of clients that may connect
+///
+/// Open connections are not interrupted.
 ///
 /// Example: roost db allow mysql1 job:web 192.168.1.7
 ///
 /// Example: roost db allow mysql1 --add network:blue
 #[derive(Args)]
 pub struct AllowArgs {
-    /// The instance
+    /// Name of the database instance
     name: Name,
     /// Ranges, addresses, job:NAME, container:NAME, network:NAME, server:NAME or cluster
     #[arg(required = true, value_delimiter = ',')]
     clients: Vec<ClientArg>,
-    /// Add them to the list instead of replacing it
+    /// Add the clients to the list instead of replacing it
     #[arg(long)]
     add: bool,
-    /// Remove them from the list
+    /// Remove the clients from the list
     #[arg(long, conflicts_with = "add")]
     remove: bool,
     #[command(flatten)]
@@ -131,7 +134,7 @@ impl AllowArgs {
     }
 }
 
-/// `roost db allow`.
+/// Runs `roost db allow`.
 pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
     let (_, before): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
     let code = managed_service::edit(client, db_ref(&args.name), |spec| args.apply(spec), &args.change).await?;
@@ -156,7 +159,7 @@ async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
     Ok(())
 }
 
-/// Says which containers can connect to a new instance, and how to allow more.
+/// Prints which containers can connect to a new instance, and how to allow more.
 pub async fn print_allowed_clients(client: &Client, name: &Name) -> Result<()> {
     list_allowed(client, name).await?;
     message::note(&format!("  to allow a job, a network or the cluster: roost db allow {name} --add job:<name>"));

@@ -1,4 +1,4 @@
-//! The life of a database instance: stop and start, its replica, and promotion.
+//! `roost db stop`, `start`, `replica` and `promote`: the lifecycle of a database instance.
 
 use super::db_ref;
 use crate::{
@@ -22,7 +22,8 @@ use std::time::Duration;
 use tokio::io;
 use wire::{client::Client, framing::exec};
 
-/// Longer than the two minutes after which a database that does not stop is killed.
+/// The maximum time to wait for an instance to stop. It exceeds the two minutes after which a database that does not stop is
+/// killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(150);
 
 #[derive(Subcommand)]
@@ -35,19 +36,21 @@ pub enum Command {
     ///
     /// Example: roost db start mysql1
     Start(InstanceArgs),
-    /// Keep a read-only replica on another server, or none. It begins with a fresh copy
+    /// Set or remove an instance's read-only replica on another server
+    ///
+    /// A new replica starts with a fresh copy of the data.
     ///
     /// Example: roost db replica mysql1 s2
     Replica {
         #[command(flatten)]
         one: InstanceArgs,
-        /// The server, or none
+        /// The server for the replica, or none to remove the replica
         server: Name,
     },
     /// Make the replica the primary, when the primary is stopped or its server is lost
     ///
-    /// The name of the instance leads to the new primary. Make sure that a lost server is really off: one that is only cut off still
-    /// takes writes from its own containers.
+    /// The instance's name then resolves to the new primary. Make sure that a lost server is really off: if it is only
+    /// disconnected, it still accepts writes from its own containers.
     ///
     /// Example: roost db promote mysql1
     Promote {
@@ -61,13 +64,13 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct InstanceArgs {
-    /// The instance
+    /// Name of the database instance
     name: Name,
     #[command(flatten)]
     change: DryRunArgs,
 }
 
-/// Runs a command about the life of an instance.
+/// Runs `roost db stop`, `start`, `replica` or `promote`.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Stop(one) => one.set(client, |spec| spec.stopped = true).await,
@@ -85,7 +88,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// Waits until an instance serves, and says where.
+/// Waits until an instance is ready, and prints its server, address and allowed clients.
 pub async fn wait_until_ready(client: &Client, name: &Name) -> Result<()> {
     let (_, spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
     check_servers_exist(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
@@ -97,7 +100,7 @@ pub async fn wait_until_ready(client: &Client, name: &Name) -> Result<()> {
     Ok(())
 }
 
-/// Refuses to wait for a primary or a replica whose server has left the cluster.
+/// Fails if the server of the primary or the replica has left the cluster, because waiting for it would be pointless.
 fn check_servers_exist(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
     let has_left = |server: &Name| servers.iter().all(|view| view.spec.name != *server);
     let (role, server, next) = match (has_left(&spec.server), &spec.replica) {
@@ -114,7 +117,7 @@ fn check_servers_exist(name: &Name, spec: &Db, servers: &[ServerView]) -> Result
 }
 
 impl InstanceArgs {
-    /// Changes the instance, and waits until it serves or has stopped.
+    /// Changes the instance's spec, and waits until the instance is ready or has stopped.
     async fn set(&self, client: &Client, change: impl Fn(&mut Db)) -> Result<u8> {
         let name = &self.name;
         let edit = |spec: &mut Db| {

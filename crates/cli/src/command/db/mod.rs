@@ -1,4 +1,4 @@
-//! Databases.
+//! `roost db`: manages MariaDB and PostgreSQL instances.
 
 mod clients;
 mod data;
@@ -45,25 +45,28 @@ pub enum Command {
     Show {
         #[command(flatten)]
         show: resource::ShowArgs,
-        /// Print generated passwords instead. Each is shown once. Of several, choose one with --user, or all with -o json
+        /// Print the generated passwords instead. Each is shown only once. If there are several, select one with --user or all
+        /// with -o json
         #[arg(long)]
         password: bool,
-        /// Whose password
+        /// The user whose password to print
         #[arg(long, requires = "password")]
         user: Option<String>,
     },
-    /// Delete instances. Their data stays in its volume, where an instance of the same name finds it again
+    /// Delete database instances
+    ///
+    /// The data stays in its volume, and a new instance with the same name reuses it.
     ///
     /// Example: roost db delete mysql1
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
-    /// Run the engine's own client as the administrator, at a terminal or with SQL on standard input
+    /// Run the engine's client as the administrator, interactively or with SQL on standard input
     ///
     /// Example: roost db shell mysql1 wordpress
     Shell {
-        /// The instance
+        /// Name of the database instance
         name: Name,
-        /// The database to begin in
+        /// The database to connect to
         database: Option<String>,
     },
     #[command(flatten)]
@@ -87,22 +90,22 @@ pub enum EngineArg {
     Postgresql,
 }
 
-/// Make a database instance with one user and one database
+/// Create a database instance with one user and one database
 ///
 /// Example: roost db add mysql s1 wordpress wordpress
 ///
 /// Example: roost db add postgresql s1 shop shop -a 10.0.0.0/16 --replica s2
 #[derive(Args)]
 pub struct AddArgs {
-    /// The engine
+    /// The database engine
     pub engine: EngineArg,
-    /// The server that keeps its data
+    /// The server that stores the instance's data
     pub server: Name,
-    /// The user
+    /// Name of the user to create
     pub user: String,
-    /// The user's database
+    /// Name of the database to create for that user
     pub database: String,
-    /// The name of the instance. Default: mysql1, postgresql1, …
+    /// Name of the instance (default: mysql1, postgresql1, …)
     #[arg(short, long)]
     pub name: Option<Name>,
     #[command(flatten)]
@@ -112,7 +115,7 @@ pub struct AddArgs {
     /// Keep a read-only replica on this server
     #[arg(long, value_name = "SERVER")]
     pub replica: Option<Name>,
-    /// An image of the engine, based on Debian, Ubuntu or Alpine. Default: made of Debian's packages
+    /// An image of the engine, based on Debian, Ubuntu or Alpine (default: built from Debian's packages)
     #[arg(long)]
     pub image: Option<String>,
     /// The major version: 10.11 (default) or 11.8 of MariaDB, 15 (default) or 17 of PostgreSQL
@@ -151,7 +154,7 @@ const TABLE: Table = Table {
     ],
 };
 
-/// The state of the primary; degraded if that serves and the replica does not follow it.
+/// Returns the STATE column: the primary's state, or `degraded` if the primary is ready but the replica is not replicating.
 fn state(row: &Row) -> String {
     if spec(row).is_some_and(|spec| spec.upgrades.active().is_some()) {
         return "upgrading".to_owned();
@@ -164,7 +167,7 @@ const fn db_ref(name: &Name) -> ResourceRef<'_> {
     ResourceRef { kind: Kind::Db, name }
 }
 
-/// Runs a command about databases.
+/// Runs a `roost db` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
@@ -225,7 +228,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Refuses to begin empty under a name whose data is on another server, and warns when several servers have data of that name.
+/// Checks for data left by an earlier instance of this name. Fails if the data is only on another server, so that the instance
+/// does not start empty by mistake. Warns if several servers have such data.
 async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> = all
@@ -257,7 +261,7 @@ async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, 
 }
 
 async fn print_passwords(client: &Client, args: &resource::ShowArgs, user: Option<String>) -> Result<()> {
-    // The output is often piped into a secret, which must not get the passwords of others.
+    // The output is often piped into a secret, which must not receive other users' passwords.
     let (_, spec): (_, Db) = resource::get(client, Kind::Db, &args.name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
     if unseen.len() > 1 && user.is_none() && args.output != Format::Json {
@@ -292,7 +296,8 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Where the data of a deleted instance is. The hint names the server, so that it cannot delete a replica's copy instead.
+/// Describes where the data of a deleted instance remains. The hint names the server, so that following it cannot delete a
+/// replica's copy instead.
 fn describe_remaining_data(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
     if is_member(server) {
         return format!(

@@ -1,4 +1,4 @@
-//! Engine settings, resource limits and TLS of a database instance.
+//! `roost db set`, `settings` and `ca`: the engine settings, resource limits and TLS of a database instance.
 
 use super::db_ref;
 use crate::{
@@ -31,7 +31,7 @@ pub enum Command {
     ///
     /// Example: roost db settings mysql1
     Settings {
-        /// The instance
+        /// Name of the database instance
         name: Name,
         #[command(flatten)]
         list: ListArgs,
@@ -40,32 +40,32 @@ pub enum Command {
     ///
     /// Example: roost db ca mysql1
     Ca {
-        /// The instance
+        /// Name of the database instance
         name: Name,
     },
 }
 
 /// Change the engine settings, the memory and CPU limits, or the TLS of an instance
 ///
-/// The engine checks the change first, and restarts only if it cannot reload it. A change that it cannot start with is taken back, with
-/// exit code 7.
+/// The engine validates the change first, and restarts only if it cannot reload it. If the engine cannot start with the change,
+/// it is rolled back and the exit code is 7.
 ///
 /// Example: roost db set mysql1 max_connections=300 innodb_buffer_pool_size=512M --memory 1G
 ///
 /// Example: roost db set postgresql1 --unset work_mem --tls required
 #[derive(Args)]
 pub struct SetArgs {
-    /// The instance
+    /// Name of the database instance
     name: Name,
-    /// Engine settings
+    /// The engine settings to change
     #[arg(value_name = "SETTING=VALUE")]
     pairs: Vec<String>,
-    /// Return a setting to its default
+    /// Reset a setting to its default
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     unset: Vec<String>,
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Issue a new certificate from the instance's CA now, also in place of a certificate of yours
+    /// Issue a new certificate from the instance's CA now; this also replaces a certificate that you supplied
     #[arg(long, conflicts_with = "certificate")]
     renew_certificate: bool,
     #[command(flatten)]
@@ -74,9 +74,9 @@ pub struct SetArgs {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum TlsArg {
-    /// The engine gets no certificate
+    /// TLS is disabled
     Off,
-    /// Clients choose
+    /// TLS is available, but clients may connect without it
     On,
     /// Connections without TLS are refused
     #[value(alias = "require")]
@@ -86,25 +86,25 @@ enum TlsArg {
 /// The flags that `db add` and `db set` share.
 #[derive(Args)]
 pub struct SettingsArgs {
-    /// An engine setting
+    /// Set an engine setting
     #[arg(long = "set", value_name = "SETTING=VALUE")]
     set: Vec<String>,
-    /// The memory limit of the primary and of the replica; 0 is no limit
+    /// Memory limit of the primary and of the replica; 0 means unlimited
     #[arg(short, long, value_name = "SIZE")]
     memory: Option<Bytes>,
-    /// The CPU limit of the primary and of the replica; 0 is no limit
+    /// CPU limit of the primary and of the replica; 0 means unlimited
     #[arg(long, alias = "cpus", value_name = "CORES", value_parser = parse_cores)]
     cpu: Option<Cpu>,
-    /// Whether clients use TLS; a new instance has it on
+    /// Whether clients use TLS (default for a new instance: on)
     #[arg(long, value_name = "MODE")]
     tls: Option<TlsArg>,
-    /// The additional host names and IP addresses of the issued certificate, or none
+    /// Additional host names and IP addresses for the issued certificate, or none
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "certificate")]
     tls_name: Vec<String>,
     /// A PEM file with your own certificate and its intermediates
     #[arg(short, long, value_name = "FILE")]
     certificate: Option<String>,
-    /// A PEM file with the certificate's key, if the certificate's file does not have it
+    /// A PEM file with the certificate's key, unless the certificate file contains it
     #[arg(short, long, value_name = "FILE", requires = "certificate")]
     key: Option<String>,
 }
@@ -113,7 +113,7 @@ fn parse_cores(text: &str) -> Result<Cpu> {
     if text == "0" { Ok(Cpu(0)) } else { text.parse() }
 }
 
-/// The shared flags with their files read.
+/// The parsed [`SettingsArgs`], with the certificate files already read.
 pub struct Changes<'a> {
     args: &'a SettingsArgs,
     settings: Settings,
@@ -154,7 +154,7 @@ fn parse_pairs(words: &[String]) -> Result<Settings> {
 }
 
 impl Changes<'_> {
-    /// Changes an instance as the flags say.
+    /// Applies the flags to an instance's spec.
     pub fn apply(&self, spec: &mut Db) {
         let args = self.args;
         spec.settings.extend(self.settings.clone());
@@ -183,7 +183,7 @@ struct Row {
 
 const COLUMNS: &[Column<Row>] = &[column("SETTING", |row| row.name.clone()), column("VALUE", |row| row.value.clone())];
 
-/// Runs a command about the settings of an instance.
+/// Runs `roost db set`, `settings` or `ca`.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Set(args) => set(client, &args).await,
@@ -239,7 +239,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Waits until the engine runs with the stored settings. If it cannot, stores the earlier ones again.
+/// Waits until the engine runs with the stored settings. If it cannot, restores the previous settings and fails.
 async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result<()> {
     let after = fetch_spec(client, name).await?;
     if after.stopped {
@@ -261,7 +261,7 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
     };
     let restore = |spec: &mut Db| {
         (spec.settings, spec.limits, spec.tls.mode) = (before.settings.clone(), before.limits, before.tls.mode);
-        // The key of a replaced certificate is gone, so the issued certificate takes the place of a new one.
+        // The key of a replaced custom certificate is gone, so fall back to the certificate that the instance's CA issues.
         spec.tls.custom.take_if(|custom| before.tls.custom.as_ref() != Some(custom));
         Ok(())
     };
@@ -271,13 +271,14 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
     Err(error)
 }
 
-/// The error of a change that was undone, with the lines of the reason as details.
+/// Creates the error for a change that was rolled back. The lines of `reason` become its details.
 pub fn rolled_back_error(message: String, reason: &str) -> Error {
     let lines = reason.lines().filter(|line| !line.trim().is_empty());
     lines.fold(Error::new(api::Kind::RolledBack, message), |error, line| error.detail(line))
 }
 
-/// Why the primary runs with its last good settings instead of the stored ones, if it does.
+/// Returns the reason why the primary rejected the stored settings and runs with its last good ones, or `None` if it accepted
+/// them.
 async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
     let (stream, mut reason) = (exec_attach::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
     let unknown = Error::failed(format!("{name} does not say which settings it runs with"));
@@ -285,7 +286,7 @@ async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>
     Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
 }
 
-/// Fails if a new instance refused its settings, and removes them from it then.
+/// Checks that a new instance accepted its settings. If it did not, removes them from the spec and fails.
 pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()> {
     if spec.settings.is_empty() {
         return Ok(());
@@ -301,7 +302,7 @@ pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()
     Err(error.hint(format!("set corrected ones: roost db set {name} SETTING=VALUE")))
 }
 
-/// Fails if an instance refused the settings that were stored while it was stopped.
+/// Fails if an instance rejected the settings that were stored while it was stopped.
 pub async fn confirm_started(client: &Client, name: &Name) -> Result<()> {
     let Some(reason) = rejection_reason(client, name).await? else { return Ok(()) };
     let error = rolled_back_error(format!("{name} refuses its settings, and runs with the last good ones"), &reason);

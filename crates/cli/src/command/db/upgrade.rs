@@ -1,4 +1,4 @@
-//! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
+//! `roost db upgrade`. The manager performs the upgrade; this command writes the backups and shows the progress.
 
 use super::{data::Database, db_ref, lifecycle, settings::rolled_back_error};
 use crate::{
@@ -22,7 +22,8 @@ use api::{
 use clap::{ArgGroup, Args};
 use wire::client::Client;
 
-/// The major versions that images are made for, oldest first, each with its app in the store and its Debian release.
+/// The major versions for which Roost builds images, oldest first. Each has its catalogue app, which may name a Debian release
+/// after `@`.
 const VERSIONS: [(Engine, &str, &str); 4] = [
     (Engine::Mysql, "10.11", "mariadb"),
     (Engine::Mysql, "11.8", "mariadb@trixie"),
@@ -30,10 +31,10 @@ const VERSIONS: [(Engine, &str, &str); 4] = [
     (Engine::Postgresql, "17", "postgresql@trixie"),
 ];
 
-/// Upgrade an instance to another major or minor version, after backing up its databases into this directory
+/// Upgrade an instance to another major or minor version
 ///
-/// A major upgrade converts a copy of the data, and clients cannot connect meanwhile. An upgrade that fails or is interrupted leaves the old
-/// version running on its old data, with exit code 7 for a failure.
+/// The databases are first backed up to the current directory. A major upgrade converts a copy of the data, and clients cannot
+/// connect during that time. If the upgrade fails (exit code 7) or is interrupted, the old version keeps running on its old data.
 ///
 /// Example: roost db upgrade postgresql1 --engine-version 17
 ///
@@ -41,34 +42,34 @@ const VERSIONS: [(Engine, &str, &str); 4] = [
 #[derive(Args)]
 #[command(group = ArgGroup::new("target").required(true).args(["image", "engine_version", "cancel", "rollback", "finalize"]))]
 pub struct UpgradeArgs {
-    /// The instance
+    /// Name of the database instance
     name: Name,
     /// The new image
     #[arg(long)]
     image: Option<String>,
-    /// The new major version, made of Debian's packages: 11.8 of MariaDB, 17 of PostgreSQL
+    /// The new major version, built from Debian's packages: 11.8 for MariaDB, 17 for PostgreSQL
     #[arg(long, value_name = "VERSION")]
     engine_version: Option<String>,
     /// Stop the running upgrade, and keep the old version
     #[arg(long)]
     cancel: bool,
-    /// Go back to the version and the data from before the last major upgrade, without the writes since then
+    /// Return to the version and data from before the last major upgrade; later writes are not carried over
     #[arg(long)]
     rollback: bool,
     /// Delete the data that upgrades and rollbacks have kept in the primary's volume
     #[arg(long)]
     finalize: bool,
-    /// Write no backup files; a major upgrade still keeps the old data in the volume
+    /// Do not write backup files; a major upgrade still keeps the old data in the volume
     #[arg(long)]
     no_backup: bool,
-    /// Answer yes to the question of --rollback or --finalize
+    /// Do not ask for confirmation of --rollback or --finalize
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     change: DryRunArgs,
 }
 
-/// The app of the store that has this major version of an engine, or its default version.
+/// Returns the catalogue app for this major version of an engine, or for its default version if `version` is `None`.
 pub fn catalogue_app(engine: Engine, version: Option<&str>) -> Result<&'static str> {
     let known = || VERSIONS.into_iter().filter(move |(own, ..)| *own == engine);
     let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
@@ -84,7 +85,7 @@ async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
     Ok(resource::get(client, Kind::Db, name).await?.1)
 }
 
-/// Runs `db upgrade`.
+/// Runs `roost db upgrade`.
 pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
     let (name, before) = (&args.name, fetch_spec(client, &args.name).await?);
     let actions = [
@@ -127,7 +128,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
     report(client, name, ended.filter(is_new)).await
 }
 
-/// Prints the steps of the running upgrade, and returns it when it has ended.
+/// Prints the steps of the running upgrade, and returns the upgrade once it has finished.
 async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
     let (mut shown, mut heard) = (String::new(), base::env::timer());
     loop {
@@ -199,7 +200,7 @@ async fn cancel_after_interrupt(client: &Client, name: &Name) -> Result<u8> {
     Err(Error::new(api::Kind::Interrupted, format!("the upgrade was cancelled: {name} keeps its old version and data")))
 }
 
-/// Cancels, rolls back or finalizes an upgrade.
+/// Cancels, rolls back or finalises an upgrade.
 async fn run_action(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before: &Db) -> Result<u8> {
     let name = &args.name;
     let loss = match (action, &before.upgrades.previous) {

@@ -1,4 +1,4 @@
-//! Who may use a database instance: users, their passwords, and the addresses they connect from.
+//! `roost db grant`, `revoke` and `password`: the users of a database instance, their privileges and their passwords.
 
 use super::{
     data::{self, Database},
@@ -15,7 +15,9 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Give a user all rights in a database. The user and the database are made if they are new
+    /// Give a user all privileges on a database
+    ///
+    /// The user and the database are created if they do not exist.
     ///
     /// Example: roost db grant mysql1 shop shop
     ///
@@ -23,24 +25,26 @@ pub enum Command {
     Grant {
         #[command(flatten)]
         who: UserArgs,
-        /// The database
+        /// Name of the database
         database: String,
         #[command(flatten)]
         password: PasswordArgs,
-        /// How a new database sorts and compares text: a locale of PostgreSQL such as C or de-DE, or a collation of MariaDB
+        /// How a new database sorts and compares text: a PostgreSQL locale such as C or de-DE, or a MariaDB collation
         #[arg(long, visible_alias = "collation")]
         locale: Option<String>,
-        /// The encoding of a new database, such as LATIN1. Default: UTF-8
+        /// Encoding of a new database, such as LATIN1 (default: UTF-8)
         #[arg(long, visible_alias = "charset")]
         encoding: Option<String>,
     },
-    /// Take a user's rights in one database, or remove the user. The data stays
+    /// Revoke a user's privileges on one database, or remove the user
+    ///
+    /// No data is deleted.
     ///
     /// Example: roost db revoke mysql1 shop
     Revoke {
         #[command(flatten)]
         who: UserArgs,
-        /// The database. Default: remove the user
+        /// Name of the database; omit it to remove the user
         database: Option<String>,
     },
     /// Give a user a new password
@@ -57,9 +61,9 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct UserArgs {
-    /// The instance
+    /// Name of the database instance
     name: Name,
-    /// The user
+    /// Name of the database user
     user: String,
     #[command(flatten)]
     change: DryRunArgs,
@@ -67,13 +71,14 @@ pub struct UserArgs {
 
 #[derive(Args)]
 pub struct PasswordArgs {
-    /// The user's password; - reads it from standard input, where other users of this machine cannot see it. Default: a generated one
+    /// The user's password, or - to read it from standard input, which hides it from other users of this machine (default:
+    /// generated)
     #[arg(short, long, allow_hyphen_values = true)]
     password: Option<String>,
 }
 
 impl PasswordArgs {
-    /// An account with this password, and no rights.
+    /// Creates an account with the password from the flag, or a generated one, and no privileges.
     pub async fn account(&self, user: &str) -> Result<Account> {
         let password = match self.password.as_deref() {
             Some("-") => managed_service::secret(image::read_password(user).await?),
@@ -84,7 +89,7 @@ impl PasswordArgs {
     }
 }
 
-/// Runs a command about users.
+/// Runs `roost db grant`, `revoke`, `password` or `allow`.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Grant { who, database, password, locale, encoding } => {
@@ -113,7 +118,7 @@ impl UserArgs {
         print_password_hint(client, &self.name).await.map(|()| code)
     }
 
-    /// Creates a database with a locale of its own, before the grant that takes it over.
+    /// Creates a database with a custom locale. This runs before the grant, which then adopts the existing database.
     async fn create_database(&self, client: &Client, name: &str, new: &Account, locale: &sqldump::Locale<'_>) -> Result<()> {
         let (_, mut spec): (_, Db) = resource::get(client, Kind::Db, &self.name).await?;
         data::require_running(&self.name, &spec)?;
@@ -128,7 +133,8 @@ impl UserArgs {
         }
     }
 
-    /// An app has its database's password in its environment, which does not change while its container exists.
+    /// Warns that apps which use this instance keep the old password. It is in their environment, which is fixed for the life of
+    /// a container.
     async fn warn_about_apps(&self, client: &Client) -> Result<()> {
         let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
         for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
@@ -145,7 +151,8 @@ impl UserArgs {
         spec.users.get_mut(&self.user).ok_or_else(|| Error::not_found(format!("{} has no user {}", self.name, self.user)))
     }
 
-    /// A user who is there keeps the password, unless one is given.
+    /// Grants the user access to `database`, and adds both to the spec if needed. An existing user keeps their password unless a
+    /// new one was given.
     fn grant(&self, spec: &mut Db, database: &str, new: &Account) -> Result<()> {
         let own = spec.users.entry(self.user.clone()).or_insert_with(|| new.clone());
         if !new.unseen {
@@ -169,7 +176,7 @@ impl UserArgs {
     }
 }
 
-/// Says how generated passwords are shown, if any waits for that.
+/// Prints the command that shows generated passwords, if any have not been shown yet.
 pub async fn print_password_hint(client: &Client, name: &Name) -> Result<()> {
     let (_, spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();

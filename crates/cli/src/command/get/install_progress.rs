@@ -1,4 +1,4 @@
-//! What is shown while the manager gets an app, and how that is given up.
+//! Shows the progress while the manager installs an app, and cancels the installation on Ctrl-C.
 
 use crate::{
     command::{build, image::print_image_ready, run},
@@ -19,27 +19,28 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout};
 use wire::client::{Client, Lines};
 
-/// What is still shown of containers when the app is there.
+/// How long to keep showing the containers' progress after the installation has finished.
 const FINAL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The manager says when it has taken too long.
+/// An effectively infinite client-side timeout. The manager enforces the real one.
 const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 
-/// How it ended well.
+/// The successful result of an installation request.
 pub enum InstallOutcome {
-    /// It is there.
+    /// The app is installed.
     Installed(Box<InstalledApp>),
-    /// What would be done.
+    /// The changes that a dry run would make.
     DryRun(Vec<String>),
 }
 
-/// Has an app made, and shows how it goes. Who interrupts this finds nothing of it afterwards.
+/// Asks the manager to install an app, and shows the progress. Ctrl-C cancels the installation, and the manager removes what it
+/// had created.
 pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result<InstallOutcome> {
     let mut interrupt = Interrupt::listen()?;
     let app = request.app.clone();
     let following = install_with_retries(client, path, request);
     tokio::pin!(following);
     tokio::select! {
-        // First, since what is shown hears Ctrl-C as well.
+        // Check for Ctrl-C first, because the progress display also reacts to it.
         biased;
         () = interrupt.wait() => {}
         end = &mut following => return end,
@@ -51,18 +52,18 @@ pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result
     }
 }
 
-/// What was heard so far.
+/// The state received from the manager so far, which is needed to resume after a lost connection.
 struct ResumeState {
-    /// When something came last.
+    /// The time at which the last message arrived.
     last_message: Instant,
     generation: Option<u64>,
     secrets: BTreeMap<String, String>,
 }
 
-/// How one answer ended.
+/// The result of one connection to the manager.
 enum Attempt {
     Finished(Result<InstallOutcome>),
-    /// The connection broke. A manager that is started again goes on where it was.
+    /// The connection broke. A restarted manager resumes the installation, so the request can be retried.
     Disconnected(Error),
 }
 
@@ -114,7 +115,7 @@ async fn try_install(client: &Client, path: &str, request: &GetRequest, state: &
     }
 }
 
-/// What a line says that may be the last one. None: there are more.
+/// Handles one progress message. Returns the result if it ends the response, or `None` if more messages follow.
 fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
     match line {
         None => Some(Attempt::Disconnected(Error::unreachable("the connection broke off before the app was there"))),
@@ -130,13 +131,13 @@ fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
     }
 }
 
-/// Has the image of an app, and shows how it comes: its name in the cluster.
+/// Asks the manager to pull or build an app's image, and shows the progress. Returns the image's name in the cluster.
 pub async fn ensure_app_image(client: &Client, request: &AppImageRequest) -> Result<String> {
     let mut lines = post_for_progress(client, &format!("{}:app", path::IMAGES), request).await?;
     let mut name = None;
     while let Some(line) = lines.next().await {
         match line? {
-            // The last one is the answer, and was shown before if it is news.
+            // The last `Done` message carries the result. If the image is new, its progress has already been shown.
             GetProgress::Image { progress: ImageProgress::Done { image }, .. } => name = Some(image.name),
             GetProgress::Image { name, progress } => show_image_progress(&mut lines, &name, progress).await,
             GetProgress::Note(message) => message::note(&message),
@@ -153,7 +154,7 @@ async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &s
     client.lines(Method::POST, path, Some(body.into()), &headers).await
 }
 
-/// Shows how an image comes. Whether it is a pity that one does not, the manager says.
+/// Shows the progress of an image's pull or build. Errors are ignored here, because the manager decides whether they are fatal.
 async fn show_image_progress(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgress) {
     let rest = lines.map(|line| match line? {
         GetProgress::Image { progress, .. } => Ok(progress),
@@ -165,7 +166,7 @@ async fn show_image_progress(lines: &mut Lines<GetProgress>, name: &str, first: 
     }
 }
 
-/// Shows each container until it runs, while the manager waits for all of them.
+/// Shows the progress of each container until it runs, while reading the manager's messages until the final one.
 async fn show_container_progress(client: &Client, lines: &mut Lines<GetProgress>, containers: &[Name]) -> Attempt {
     let shown = async {
         for name in containers {
@@ -177,7 +178,7 @@ async fn show_container_progress(client: &Client, lines: &mut Lines<GetProgress>
             )
             .await;
             let Ok((Some(view), _)) = followed else { return };
-            // Whoever comes from outside finds it by its name.
+            // Wait for DNS and routes, so that external clients can reach the container by name.
             progress::wait_for_routes(client).await;
             run::print_container_summary(client, &view).await;
         }

@@ -1,6 +1,6 @@
-//! `roost get`: an app of the store with all that belongs to it, in one step, or nothing.
+//! `roost get`: installs a catalogue app with everything that it needs, completely or not at all.
 //!
-//! The manager makes it. Here is what is asked for, and what is shown meanwhile.
+//! The manager performs the installation. This module builds the request and prints the result.
 
 pub mod install_progress;
 
@@ -22,71 +22,72 @@ use clap::{Args, ValueEnum};
 use std::{collections::BTreeMap, path::PathBuf};
 use wire::client::Client;
 
-/// What an app is made from.
+/// The source of an app's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OriginArg {
-    /// Its makers' image
+    /// The app's upstream image
     Image,
-    /// Debian's packages
+    /// An image built from Debian's packages
     Packages,
 }
 
 /// Install an app from the app store, with its database, volumes, passwords and address
 ///
-/// Its image is its makers' own; where that cannot be pulled, and always with --from packages, it is made of Debian's packages. A database
-/// it needs becomes a container of its own, on another server when there is one. Passwords are generated and remembered: got again after
-/// its containers were removed, the app finds its data.
+/// The app runs from its upstream image. If that cannot be pulled, or with --from packages, an image is built from Debian's
+/// packages. If the app needs a database, that gets its own container, on another server if there is one. Passwords are generated
+/// and stored, so an app that is reinstalled after its containers were removed can still use its data.
 ///
 /// Example: roost get wordpress -u blog.example.org
 ///
 /// Example: roost get roundcube mail -s ROUNDCUBEMAIL_DEFAULT_HOST=ssl://imap.example.org -s ROUNDCUBEMAIL_SMTP_SERVER=tls://smtp.example.org
 #[derive(Args)]
 pub struct GetArgs {
-    /// Which app: see roost apps
+    /// The app to install; see roost apps
     pub app: String,
-    /// What it is to be called; the app's own name when absent
+    /// Name for the installed app (default: the app's own name)
     pub name: Option<Name>,
-    /// Host name that people reach it at, through a web server, which is made when there is none. With a port, that port is published instead
+    /// Host name at which a web server serves the app; one is created if there is none. If the URL has a port, that port is
+    /// published instead
     #[arg(short, long, value_parser = super::certificates::ascii_url)]
     pub url: Option<String>,
-    /// Serve it by HTTPS, with a self-signed certificate unless --acme is given
+    /// Serve the app over HTTPS, with a self-signed certificate unless --acme is given
     #[arg(long, requires = "url")]
     pub https: bool,
-    /// Serve it by HTTPS with a certificate by ACME, with this e-mail address. You agree to the terms of the CA
+    /// Serve the app over HTTPS with an ACME certificate for this e-mail address. This accepts the CA's terms
     #[arg(long, value_name = "EMAIL", requires = "url")]
     pub acme: Option<String>,
     #[command(flatten)]
     pub ca: super::certificates::AcmeArgs,
-    /// Set a setting of the app: see roost apps show
+    /// Change a setting of the app; see roost apps show
     #[arg(short, long = "set", value_name = "KEY=VALUE")]
     pub setting: Vec<PairArg>,
-    /// Read settings, a KEY=VALUE on each line, from a file; - for standard input. For passwords, which others could read in arguments
+    /// Read KEY=VALUE lines from a file, or - for standard input. Use this for passwords, because other users can read arguments
     #[arg(long, value_name = "FILE")]
     pub settings_from: Option<PathBuf>,
-    /// Lead a further port of its server to it: 8080:80, 53:53/udp, 8000-8999:8000-8999
+    /// Publish an additional port on the app's server: 8080:80, 53:53/udp, 8000-8999:8000-8999
     #[arg(short, long = "publish", value_name = "HOST:PORT")]
     pub publish: Vec<PortsArg>,
-    /// Server to put the app itself on; chosen when absent
+    /// Server for the app's own container (default: chosen automatically)
     #[arg(long)]
     pub server: Option<Name>,
-    /// What it is made from
+    /// Source of the app's image
     #[arg(long, value_enum)]
     pub from: Option<OriginArg>,
-    /// Kind of database: mysql, postgresql, mongodb or redis; the app's first choice when absent
+    /// Database engine: mysql, postgresql, mongodb or redis (default: the app's preferred engine)
     #[arg(long, value_name = "KIND")]
     pub database: Option<String>,
-    /// Wait no longer than this for each of its containers
+    /// Maximum time to wait for each of the app's containers
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub timeout: Span,
-    /// How to show what came of it
+    /// Output format of the result
     #[arg(short, long, value_parser = output::format_parser(output::OBJECT_FORMATS), default_value = "yaml")]
     pub output: Format,
-    /// Only say what would change: exit code 0 nothing, 1 error, 2 would change
+    /// Print what would change without changing it. Exit code: 0 no change, 1 error, 2 would change
     #[arg(long)]
     pub dry_run: bool,
 }
 
-/// `roost get`.
+/// Runs `roost get`.
 pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
     let local_catalogue::LocalCatalogue { catalogue, files } = local_catalogue::load_with_files()?;
     let app = catalogue.find(&args.app)?;
@@ -126,9 +127,9 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
     }
 }
 
-/// Who pulls the images of its parts, where somebody is logged in.
+/// Returns the saved registry logins for the images of the app's containers, keyed by image.
 fn registry_logins(catalogue: &Catalogue, name: &Name, request: &GetRequest) -> BTreeMap<String, Login> {
-    // What is wrong with it the manager says.
+    // Ignore errors in the request here: the manager reports them.
     let parts = Installation { catalogue, name, request, record: None, domain: "" }.parts().unwrap_or_default();
     parts
         .into_iter()
@@ -136,7 +137,7 @@ fn registry_logins(catalogue: &Catalogue, name: &Name, request: &GetRequest) -> 
         .collect()
 }
 
-/// Settings from flags and from a file; flags come last.
+/// Collects the settings from `--settings-from` and `--set`. The flags override the file.
 fn collect_settings(args: &GetArgs) -> Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     if let Some(file) = &args.settings_from {
@@ -146,7 +147,7 @@ fn collect_settings(args: &GetArgs) -> Result<BTreeMap<String, String>> {
     Ok(settings)
 }
 
-/// `KEY=VALUE` on each line. Values are not repeated in complaints.
+/// Parses one `KEY=VALUE` per line. Errors do not quote the line, because it may contain a password.
 fn parse_settings_file(file: &str, text: &str) -> Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     for entry in api::primitives::text::entries(text, file)? {

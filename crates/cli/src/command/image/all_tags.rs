@@ -1,4 +1,4 @@
-//! `--all-tags`: every image of a repository, one after the other.
+//! `--all-tags`: pulls or pushes every tag of a repository, one after the other.
 
 use super::{PullArgs, PushArgs, follow, list, pull_one, resolve_login, wait_for_outcome};
 use crate::{client::change::print_planned_action, output};
@@ -15,7 +15,7 @@ fn unexpected_tag_error() -> Error {
     Error::usage("with --all-tags an image is named without its tag: leave out the tag, or --all-tags")
 }
 
-/// `roost image pull --all-tags`.
+/// Runs `roost image pull --all-tags`.
 pub async fn pull(client: &Client, args: PullArgs) -> Result<u8> {
     if !list::split_tag(&args.image).1.is_empty() {
         return Err(unexpected_tag_error());
@@ -33,7 +33,7 @@ pub async fn pull(client: &Client, args: PullArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// `roost image push --all-tags`.
+/// Runs `roost image push --all-tags`.
 pub async fn push(client: &Client, args: PushArgs) -> Result<u8> {
     let (repository, tag) = list::split_tag(&args.image);
     let to = args.to.as_deref().unwrap_or(repository);

@@ -1,4 +1,4 @@
-//! Images as archives: taken in, and written out.
+//! `roost image import`, `export`, `save` and `load`: images as tar archives.
 
 use super::{follow, wait_for_outcome};
 use crate::{
@@ -21,85 +21,85 @@ use tokio::runtime::Handle;
 use tokio_util::io::SyncIoBridge;
 use wire::client::{Client, Lines};
 
-/// Write an image as an archive that image import, skopeo and docker load take in
+/// Write an image to an archive that image import, skopeo and docker load can read
 ///
 /// Example: roost image export web web.tar
 #[derive(Args)]
 pub struct ExportArgs {
-    /// Its name
+    /// Name of the image
     pub image: String,
-    /// The file, which must not be there; - for standard output
+    /// The output file, which must not exist, or - for standard output
     pub file: PathBuf,
-    /// oci (an image layout) or docker-archive
+    /// Format of the archive
     #[arg(long, value_enum, default_value_t = ArchiveFormat::Oci)]
     pub format: ArchiveFormat,
 }
 
-/// Forms of archives.
+/// The archive formats of `roost image export`.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ArchiveFormat {
     /// An OCI image layout
     Oci,
-    /// As docker save writes it
+    /// The format that docker save writes
     DockerArchive,
 }
 
-/// Take in an archive: an OCI layout, a docker archive, or a root file system, as tar
+/// Import an image from a tar archive: an OCI layout, a docker archive or a root file system
 ///
 /// Example: roost image import web.tar --name web
 #[derive(Args)]
 pub struct ImportArgs {
-    /// The file; - for standard input
+    /// The archive, or - for standard input
     pub file: PathBuf,
-    /// Name of the image; the file's name when absent
+    /// Name of the image (default: the file's name)
     #[arg(conflicts_with = "name")]
     pub image: Option<String>,
-    /// The same
+    /// Name of the image, as an alternative to the second argument
     #[arg(short, long)]
     pub name: Option<String>,
-    /// Server to keep it on
+    /// Server to store the image on
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Write images with their names as one archive, as docker save does
+/// Write several images and their names to one archive, like docker save
 ///
 /// Example: roost save web db:2 -o images.tar
 #[derive(Args)]
 pub struct SaveArgs {
-    /// Their names
+    /// Names of the images
     #[arg(required = true)]
     pub images: Vec<String>,
-    /// The file; standard output when absent
+    /// The output file (default: standard output)
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Refuse images for other machines than these: linux/amd64
+    /// Fail if an image is not for this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
 
-/// Take in every image of an archive, under the names it has there
+/// Load every image in an archive, under the names recorded in it
 ///
 /// Example: roost load -i images.tar
 #[derive(Args)]
 pub struct LoadArgs {
-    /// The file; standard input when absent
+    /// The archive (default: standard input)
     #[arg(short, long, value_name = "FILE")]
     pub input: Option<PathBuf>,
-    /// Show nothing of how it goes
+    /// Do not show progress
     #[arg(short, long)]
     pub quiet: bool,
-    /// Refuse images for other machines than these: linux/amd64
+    /// Fail if an image is not for this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
-    /// Server to keep them on
+    /// Server to store the images on
     #[arg(long)]
     pub server: Option<Name>,
 }
 
-/// `roost image export`.
+/// Runs `roost image export`.
 pub async fn export(client: &Client, args: ExportArgs) -> Result<u8> {
     if args.file.as_os_str() != "-" && args.file.is_file() {
         return Err(Error::conflict(format!("{} is there already", args.file.display())));
@@ -111,7 +111,7 @@ pub async fn export(client: &Client, args: ExportArgs) -> Result<u8> {
     archive::write(Some(&args.file), &what, move |out| io::copy(&mut archive, out).map(drop)).await.map(|()| 0)
 }
 
-/// `roost image import`.
+/// Runs `roost image import`.
 pub async fn import(client: &Client, args: ImportArgs) -> Result<u8> {
     let name = args.name.or(args.image).unwrap_or_else(|| stem(&args.file));
     let full = api::image::normalise(&name)?;
@@ -122,13 +122,13 @@ pub async fn import(client: &Client, args: ImportArgs) -> Result<u8> {
     follow(lines, &name).await.map(|()| 0)
 }
 
-/// What a file is called without what follows the first dot.
+/// Returns the file's name up to its first dot.
 fn stem(file: &Path) -> String {
     let name = file.file_name().unwrap_or(OsStr::new("")).to_string_lossy().into_owned();
     name.split('.').next().unwrap_or_default().to_owned()
 }
 
-/// Where an archive goes that becomes images.
+/// Returns the API path to which an archive is uploaded for `import` or `load`.
 fn upload_path(verb: &str, name: &str, server: Option<&Name>) -> String {
     let server = server.map(|server| format!("&server={server}")).unwrap_or_default();
     format!("{}:{verb}?name={}{server}", path::IMAGES, path::segment(name))
@@ -143,7 +143,7 @@ async fn upload_archive(client: &Client, target: &str, file: &Path) -> Result<Li
     client.upload(Method::POST, target, file).await
 }
 
-/// `roost load`.
+/// Runs `roost load`.
 pub async fn load(client: &Client, args: LoadArgs) -> Result<u8> {
     let file = args.input.unwrap_or_else(|| PathBuf::from("-"));
     if file.as_os_str() == "-" && io::stdin().is_terminal() {
@@ -163,11 +163,11 @@ pub async fn load(client: &Client, args: LoadArgs) -> Result<u8> {
     args.platform.as_deref().map_or(Ok(()), fits).map(|()| 0)
 }
 
-/// `roost save`.
+/// Runs `roost save`.
 pub async fn save(client: &Client, args: SaveArgs) -> Result<u8> {
     let mut images = Vec::new();
     for name in &args.images {
-        // One that is not there is told before anything is written.
+        // Look up every image first, so that a missing one is reported before anything is written.
         let image: api::image::ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(name))).await?;
         args.platform.as_deref().map_or(Ok(()), |platform| super::check_platform(&image, platform))?;
         images.push(image.name);
@@ -185,15 +185,15 @@ pub async fn save(client: &Client, args: SaveArgs) -> Result<u8> {
     archive::write(args.output.as_deref(), "the archive", write).await.map(|()| 0)
 }
 
-/// Docker archives as one: what several of them hold is written once.
+/// Merges several Docker archives into one. Files that they share are written only once.
 struct ArchiveMerger<W: Write> {
     out: tar::Builder<W>,
     written: HashSet<PathBuf>,
-    /// The images, as `manifest.json` lists them.
+    /// The entries for the merged `manifest.json`.
     images: Vec<Value>,
 }
 
-/// Which images an archive holds.
+/// The file in a Docker archive that lists its images.
 const MANIFEST_FILE: &str = "manifest.json";
 
 impl<W: Write> ArchiveMerger<W> {
@@ -216,7 +216,7 @@ impl<W: Write> ArchiveMerger<W> {
         Ok(())
     }
 
-    /// One image with several names is one.
+    /// Adds an image to the manifest. If the image is already listed, only adds its tags to the existing entry.
     fn add_manifest_entry(&mut self, image: Value) {
         let known = self.images.iter_mut().find(|known| known["Config"] == image["Config"]);
         match (known, image["RepoTags"].as_array()) {

@@ -1,4 +1,4 @@
-//! `history`: by which steps an image was made.
+//! `roost image history`: lists the build steps of an image.
 
 use crate::{
     docker::state,
@@ -14,34 +14,34 @@ use clap::{ArgAction, Args};
 use serde::Serialize;
 use wire::client::Client;
 
-/// Characters of a step that are shown.
+/// The maximum length of the CREATED BY column, unless `--no-trunc` is given.
 const MAX_STEP_CHARS: usize = 45;
 
-/// Show by which steps an image was made, the last one first
+/// Show the steps that built an image, newest first
 ///
 /// Example: roost history web
 #[derive(Args)]
 pub struct HistoryArgs {
-    /// Its name
+    /// Name of the image
     pub image: String,
-    /// Leave nothing out
+    /// Do not truncate the output
     #[arg(long)]
     pub no_trunc: bool,
-    /// Sizes and times for people; false: bytes and dates
+    /// Print human-readable sizes and times; false prints bytes and dates
     #[arg(short = 'H', long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1,
         default_missing_value = "true", require_equals = true)]
     pub human: bool,
-    /// A Go template for each: '{{.CreatedBy}}', json
+    /// Format each step with a Go template, such as '{{.CreatedBy}}', or json
     #[arg(long, value_name = "TEMPLATE")]
     pub format: Option<String>,
-    /// Refuse images for other machines than these: linux/amd64
+    /// Fail if the image is not for this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// A step as lists and templates know it.
+/// One build step, with the fields that tables and `--format` templates use.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Step {
@@ -62,11 +62,11 @@ const COLUMNS: &[Column<Step>] = &[
     column("COMMENT", |step| step.comment.clone()),
 ];
 
-/// What stands above columns that are not called like their field.
+/// The table headings that differ from their field names.
 const HEADINGS: &[(&str, &str)] =
     &[("ID", "IMAGE ID"), ("CreatedSince", "CREATED"), ("CreatedAt", "CREATED AT"), ("CreatedBy", "CREATED BY")];
 
-/// `roost history`.
+/// Runs `roost history`.
 pub async fn history(client: &Client, args: HistoryArgs) -> Result<()> {
     let template = Template::from_flag(args.format.as_deref())?;
     let one = format!("{}/{}", path::IMAGES, path::segment(&args.image));
@@ -81,13 +81,13 @@ pub async fn history(client: &Client, args: HistoryArgs) -> Result<()> {
     }
 }
 
-/// Only the last step is an image that is known by itself.
+/// Formats one history entry. `image` is set only for the newest step, because the other steps have no image id.
 fn step(entry: &HistoryEntry, image: Option<&ImageRecord>, args: &HistoryArgs) -> Step {
     let id = image.map(|image| if args.no_trunc { image.digest.clone() } else { super::list::short_digest(image) });
     let created_at = output::or_dash(entry.line.created);
     let since =
         entry.line.created.map(|at| format!("{} ago", state::human_duration(Timestamp(base::env::now_millis()).since(at))));
-    // A table has one line for each.
+    // Collapse whitespace, so that each step takes one table row.
     let by = printable(entry.line.created_by.split_whitespace().collect::<Vec<_>>().join(" "));
     Step {
         id: id.unwrap_or_else(|| "<missing>".to_owned()),

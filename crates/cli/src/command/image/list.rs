@@ -1,4 +1,4 @@
-//! The list of images, with docker's flags.
+//! `roost image list`, with the flags of `docker images`.
 
 use crate::{
     docker::{filter, state},
@@ -10,32 +10,32 @@ use clap::Args;
 use serde::Serialize;
 use wire::client::Client;
 
-/// Flags of the list.
+/// The arguments of `roost image list`.
 #[derive(Args)]
 pub struct ImagesArgs {
-    /// Only images of this name: nginx, nginx:1.29
+    /// List only images with this name, such as nginx or nginx:1.29
     #[arg(value_name = "NAME[:TAG]")]
     pub image: Option<String>,
-    /// Snapshots as well, and what clones and jobs of containers were made of
+    /// Also list internal images: snapshots, and the images behind clones and jobs created from containers
     #[arg(short, long)]
     pub all: bool,
-    /// With their digests, in full
+    /// Show full digests
     #[arg(long)]
     pub digests: bool,
-    /// Leave nothing of their digests out
+    /// Do not truncate digests
     #[arg(long)]
     pub no_trunc: bool,
-    /// Below each the kind of machine it is for
+    /// Show each image's platform below its name
     #[arg(long, conflicts_with_all = ["quiet", "format", "sort"])]
     pub tree: bool,
-    /// A Go template for each: '{{.Repository}}:{{.Tag}}', 'table {{.ID}}\t{{.Size}}', json
+    /// Format each image with a Go template: '{{.Repository}}:{{.Tag}}', 'table {{.ID}}\t{{.Size}}', json
     #[arg(long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// The beginning of its digest, enough to tell it from others.
+/// Returns the first 12 hex digits of the image's digest, which are enough to identify it.
 pub fn short_digest(image: &ImageRecord) -> String {
     abbreviate_digest(&image.digest)
 }
@@ -66,7 +66,7 @@ const COLUMNS: &[Column<ImageRecord>] = &[
     wide("COMMAND", |image| [image.config.entrypoint.as_slice(), &image.config.command].concat().join(" ")),
 ];
 
-/// The same with whole digests.
+/// The table columns with full digests.
 const FULL_DIGEST_COLUMNS: &[Column<ImageRecord>] = &[
     column("NAME", |image| image.name.clone()),
     column("DIGEST", |image| image.digest.clone()),
@@ -75,7 +75,7 @@ const FULL_DIGEST_COLUMNS: &[Column<ImageRecord>] = &[
     column("AGE", age),
 ];
 
-/// `roost image list`.
+/// Runs `roost image list`.
 pub async fn list(client: &Client, mut args: ImagesArgs) -> Result<()> {
     let template = Template::from_flag(args.format.as_deref())?;
     let filters = std::mem::take(&mut args.list.filter);
@@ -95,7 +95,7 @@ pub async fn list(client: &Client, mut args: ImagesArgs) -> Result<()> {
     output::print(&template.render_list(&all, HEADINGS)?)
 }
 
-/// A line of the tree: a name, or below it the kind of machine that its image is for.
+/// One row of `--tree`: an image name, or the image's platform below it.
 #[derive(Serialize)]
 struct TreeRow {
     name: String,
@@ -110,7 +110,7 @@ const TREE_COLUMNS: &[Column<TreeRow>] = &[
 ];
 
 impl TreeRow {
-    /// The name leads to an index where the image came in one.
+    /// Returns the two rows of an image. If the image came from an index, the name's row shows the index's digest.
     fn from_image(image: &ImageRecord) -> [Self; 2] {
         let architecture = if image.config.architecture.is_empty() { "any machine" } else { &image.config.architecture };
         let own = |name: String, digest: &str| Self { name, digest: digest.to_owned(), size: image.size };
@@ -118,23 +118,23 @@ impl TreeRow {
     }
 }
 
-/// Docker's filters that are no column here.
+/// Whether `key` is one of Docker's filters that do not match a table column.
 fn is_docker_filter(key: &str) -> bool {
     matches!(key, "reference" | "label" | "dangling")
 }
 
-/// Does an image pass the filters?
+/// Whether an image passes Docker's filters.
 fn matches_filters(image: &ImageRecord, filters: &[PairArg]) -> bool {
     let holds = |PairArg(key, value): &PairArg| match key.as_str() {
         "reference" => matches_pattern(value, &image.name) || matches_pattern(value, repository_and_tag(image).0),
         "label" => filter::has_label(&image.config.labels, value),
-        // Every image here has a name.
+        // The `dangling` filter. Every image in Roost has a name, so none is dangling.
         _ => matches!(value.as_str(), "false" | "0"),
     };
     filter::matches_all(filters, holds)
 }
 
-/// `*` stands for anything within a part of the name.
+/// Matches a name against a pattern in which `*` stands for any text without a slash.
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     let Some((before, behind)) = pattern.split_once('*') else { return pattern == name };
     let Some(rest) = name.strip_prefix(before) else { return false };
@@ -147,19 +147,19 @@ fn has_name(image: &ImageRecord, name: &str) -> bool {
     image.name == name || repository_and_tag(image).0 == name
 }
 
-/// Name and tag.
+/// Returns the image's repository and tag.
 fn repository_and_tag(image: &ImageRecord) -> (&str, &str) {
     split_tag(&image.name)
 }
 
-/// A name without its tag, and the tag.
+/// Splits an image name into its repository and its tag, which is empty if there is none.
 pub fn split_tag(name: &str) -> (&str, &str) {
     let last = name.rfind('/').map_or(0, |at| at + 1);
     let colon = name.get(last..).and_then(|part| part.find(':')).map(|at| last + at);
     colon.map_or((name, ""), |at| (&name[..at], &name[at + 1..]))
 }
 
-/// An image as templates know it.
+/// An image with the fields that `--format` templates use.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TemplateRow {
@@ -173,7 +173,7 @@ struct TemplateRow {
     size: String,
 }
 
-/// What stands above columns that are not called like their field.
+/// The table headings that differ from their field names.
 const HEADINGS: &[(&str, &str)] = &[("ID", "IMAGE ID"), ("CreatedSince", "CREATED"), ("CreatedAt", "CREATED AT")];
 
 impl TemplateRow {

@@ -1,4 +1,4 @@
-//! Images: listed, pulled, pushed, taken in, written out, made from packages, deleted.
+//! `roost image`: lists, pulls, pushes, imports, exports, bootstraps and deletes images.
 
 mod all_tags;
 mod archives;
@@ -55,9 +55,9 @@ pub enum ImageCommand {
 /// Example: roost image show web
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the image
     pub name: String,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
@@ -67,12 +67,12 @@ pub struct ShowArgs {
 /// Example: roost image pull 127.0.0.1:5000/web:1.2
 #[derive(Args)]
 pub struct PullArgs {
-    /// Its name
+    /// Name of the image
     pub image: String,
-    /// Every image that the registry has of that name, which is then written without a tag
+    /// Pull every tag of the repository; give the name without a tag
     #[arg(short, long)]
     pub all_tags: bool,
-    /// Server that pulls it; the others fetch it from there when they need it
+    /// Server that pulls the image; other servers fetch it from there when they need it
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
@@ -85,24 +85,24 @@ pub struct PullArgs {
     pub change: DryRunArgs,
 }
 
-/// What docker's `pull` and `push` have beside.
+/// The `--quiet` and `--platform` flags of Docker's `pull` and `push`.
 #[derive(Args)]
 pub struct QuietArgs {
-    /// Print nothing but its name
+    /// Print only the image's name
     #[arg(short, long)]
     pub quiet: bool,
-    /// Refuse images for other machines than these: linux/amd64
+    /// Fail if the image is not for this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
 
-/// How to speak with a registry.
+/// The flags for connecting to a registry.
 #[derive(Args)]
 pub struct RegistryArgs {
-    /// Do not verify the registry's certificate, and use plain HTTP if it does not speak TLS
+    /// Do not verify the registry's certificate, and use plain HTTP if it does not support TLS
     #[arg(long)]
     pub insecure: bool,
-    /// User at the registry, instead of the one who is logged in; the password is read from standard input
+    /// Log in as this user instead of using the saved login; the password is read from standard input
     #[arg(short, long, value_name = "NAME")]
     pub user: Option<String>,
 }
@@ -112,11 +112,11 @@ pub struct RegistryArgs {
 /// Example: roost image push web 127.0.0.1:5000/team/web:1.2
 #[derive(Args)]
 pub struct PushArgs {
-    /// Its name in the cluster
+    /// Name of the image in the cluster
     pub image: String,
-    /// Where it goes: registry/name:tag; to the registry in its own name when absent
+    /// The destination, as registry/name:tag (default: the image's own name)
     pub to: Option<String>,
-    /// Every image of that name, which is then written without a tag
+    /// Push every tag of the repository; give the name without a tag
     #[arg(short, long)]
     pub all_tags: bool,
     #[command(flatten)]
@@ -129,49 +129,49 @@ pub struct PushArgs {
     pub change: DryRunArgs,
 }
 
-/// Remove content that nothing needs from every server
+/// Remove unused image content from every server
 ///
-/// What containers and jobs are made from, and could be rolled back to, always stays.
+/// Images that containers and jobs use, or could be rolled back to, are always kept.
 ///
 /// Example: roost image prune --all
 #[derive(Args)]
 pub struct PruneArgs {
-    /// Also names of images that nothing is made from
+    /// Also remove named images that are not in use
     #[arg(short, long)]
     pub all: bool,
-    /// Accepted for scripts: pruning never asks
+    /// Accepted for scripts; has no effect, because the command does not ask for confirmation
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Make a base system from a distribution's packages, with the server's own package sources
+/// Build a base image from a distribution's packages, using the server's package sources
 ///
 /// Example: roost image bootstrap debian bookworm --include nginx-light --name nginx -- nginx -g "daemon off;"
 #[derive(Args)]
 pub struct BootstrapArgs {
-    /// debian or ubuntu
+    /// The distribution: debian or ubuntu
     pub distribution: String,
-    /// bookworm, trixie, noble…
+    /// The release: bookworm, trixie, noble…
     pub release: String,
-    /// Further packages
+    /// Additional packages to install
     #[arg(long, value_delimiter = ',', value_name = "PACKAGE")]
     pub include: Vec<String>,
-    /// Name of the image; distribution/release when absent
+    /// Name of the image (default: distribution/release)
     #[arg(short, long)]
     pub name: Option<String>,
-    /// Server to make it on
+    /// Server to build the image on
     #[arg(long)]
     pub server: Option<Name>,
-    /// Program that containers of it run; a whole system with systemd, or the init among the packages, when absent
+    /// The image's default command. Without one, the image boots a whole system with systemd, or with an init from --include
     #[arg(last = true)]
     pub command: Vec<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Runs an image command.
+/// Runs a `roost image` subcommand.
 pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
     match command {
         ImageCommand::List(args) => list::list(client, args).await?,
@@ -195,8 +195,8 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
     Ok(0)
 }
 
-/// Gets what a command needed and did not find: `debian/<release>` and `ubuntu/<release>` are made from packages, all else is
-/// pulled. The first error, with why, when that fails too.
+/// Fetches an image that a command needs and the cluster lacks. `debian/<release>` and `ubuntu/<release>` are built from
+/// packages; all other images are pulled. If the pull fails, returns `missing` with the pull error as a detail.
 pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
     if let Some(request) = base_system(image) {
         message::note(&format!("image {image} is not there yet: making it from packages"));
@@ -208,18 +208,19 @@ pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, 
     }
 }
 
-/// What a dry run says of a change that needs an image first: getting it would change something already.
+/// Returns the dry-run summary of a change that needs a missing image first. The image is not fetched, because that would already
+/// be a change.
 pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
     let first = if is_base_system(image) { format!("make image {image} from packages") } else { format!("pull image {image}") };
     ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
 }
 
-/// Whether a name means a base system that can be made from packages.
+/// Whether an image name refers to a base system that can be built from packages.
 pub fn is_base_system(image: &str) -> bool {
     base_system(image).is_some()
 }
 
-/// The base system a name means.
+/// Returns the bootstrap request for an image name such as `debian/bookworm`, or `None` for any other name.
 fn base_system(image: &str) -> Option<BootstrapRequest> {
     let (distribution, release) = image.strip_suffix(":latest").unwrap_or(image).split_once('/')?;
     let known = matches!(distribution, "debian" | "ubuntu") && release.bytes().all(|b| b.is_ascii_lowercase());
@@ -233,13 +234,14 @@ fn base_system(image: &str) -> Option<BootstrapRequest> {
     })
 }
 
-/// The login for a user whose password comes on standard input, up to the end of its line; else the one that is kept.
+/// Returns the login for `user`, with the password from standard input. Without a user, returns the saved login for the image's
+/// registry.
 async fn resolve_login(user: Option<String>, image: &str) -> Result<Option<Login>> {
     let Some(user) = user else { return Ok(registry_credentials::login_for_image(image)) };
     read_password(&user).await.map(|password| Some(Login { user, password }))
 }
 
-/// A password on standard input, up to the end of its line.
+/// Reads a password from the first line of standard input.
 pub async fn read_password(user: &str) -> Result<String> {
     let text = base::supervise::Scope::blocking(|| crate::input::text("-")).await.map_err(Error::failed)??;
     match text.lines().next().filter(|line| !line.is_empty()) {
@@ -248,7 +250,7 @@ pub async fn read_password(user: &str) -> Result<String> {
     }
 }
 
-/// `roost image pull`.
+/// Runs `roost image pull`.
 async fn run_pull(client: &Client, args: PullArgs) -> Result<u8> {
     args.unneeded.report()?;
     let name = api::image::normalise(&args.image)?;
@@ -275,13 +277,13 @@ async fn pull_one(client: &Client, request: &PullRequest, quiet: &QuietArgs) -> 
 }
 
 impl QuietArgs {
-    /// An image for another machine is found out before it is used.
+    /// Fails if `--platform` is set and the image is for another platform.
     fn check_platform(&self, image: &ImageRecord) -> Result<()> {
         self.platform.as_deref().map_or(Ok(()), |platform| check_platform(image, platform))
     }
 }
 
-/// Whether an image is for this kind of machine: `linux/amd64`, `arm64`.
+/// Fails unless the image is for `platform`, which is written as `linux/amd64` or `arm64`.
 pub fn check_platform(image: &ImageRecord, platform: &str) -> Result<()> {
     let mut parts = platform.split('/');
     let wanted = match (parts.next(), parts.next()) {
@@ -329,7 +331,7 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     let (mut waits, send) = (false, || client.send::<_, Pruned>(Method::POST, &target, &()));
     let pruned = loop {
         match send().await {
-            // It has waited for a while already.
+            // The request has already waited on the server, so retry without a delay.
             Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
                 if !std::mem::replace(&mut waits, true) {
                     message::note("waiting for images that are on their way");
@@ -345,12 +347,12 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// An image to be pulled, by whoever is logged in to its registry.
+/// Creates a pull request for an image, with the saved login for its registry.
 pub fn pull_request(image: &str) -> PullRequest {
     PullRequest { login: registry_credentials::login_for_image(image), ..PullRequest::new(image) }
 }
 
-/// Has an image pulled, and shows how it goes.
+/// Pulls an image and shows the progress.
 pub async fn pull(client: &Client, request: &PullRequest) -> Result<()> {
     follow(start_operation(client, "pull", request).await?, &request.image).await
 }
@@ -361,7 +363,7 @@ pub async fn tag(client: &Client, image: &str, to: &str) -> Result<()> {
     client.send::<_, ChangeSummary>(Method::POST, &path, &serde_json::json!({ "to": to })).await.map(drop)
 }
 
-/// Has an image pushed to the registry in a name.
+/// Pushes an image under the name `to`, which includes the registry, and shows the progress.
 pub async fn push_as(client: &Client, image: &str, to: &str) -> Result<()> {
     let request = PushRequest {
         image: image.to_owned(),
@@ -372,7 +374,7 @@ pub async fn push_as(client: &Client, image: &str, to: &str) -> Result<()> {
     follow(start_operation(client, "push", &request).await?, to).await
 }
 
-/// Asks for long work on an image.
+/// Starts a long-running image operation, and returns its stream of progress messages.
 async fn start_operation<B: serde::Serialize + Sync>(client: &Client, verb: &str, request: &B) -> Result<Lines<ImageProgress>> {
     let body = serde_json::to_vec(request).map_err(|error| Error::failed(error.to_string()))?;
     let headers = [("content-type", "application/json".to_owned())];
@@ -400,7 +402,7 @@ async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
     build_base_system(client, &request).await.map(|()| 0)
 }
 
-/// Has a base system made, and shows how it goes.
+/// Builds a base system from packages, and shows the progress.
 pub async fn build_base_system(client: &Client, request: &BootstrapRequest) -> Result<()> {
     let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
     follow(start_operation(client, "bootstrap", request).await?, &name).await

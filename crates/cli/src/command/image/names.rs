@@ -1,4 +1,4 @@
-//! Names of images: another one, and one less.
+//! `roost image tag` and `roost image delete`: add and remove image names.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -10,22 +10,22 @@ use clap::Args;
 use serde_json::json;
 use wire::client::Client;
 
-/// Give an image another name, as docker tag does
+/// Give an image another name, like docker tag
 ///
-/// A name that leads to another image leads to this one from now on; what runs stays as it is.
+/// If the name already refers to another image, it is moved to this one. Running containers are not affected.
 ///
 /// Example: roost image tag web:2 127.0.0.1:5000/team/web:latest
 #[derive(Args)]
 pub struct TagArgs {
-    /// Its name
+    /// Name of the image
     pub image: String,
-    /// The other name
+    /// The additional name
     pub to: String,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// `roost image tag`.
+/// Runs `roost image tag`.
 pub async fn tag(client: &Client, args: TagArgs) -> Result<u8> {
     let path = format!("{}/{}/tag", path::IMAGES, path::segment(&args.image));
     apply_change(client, Route::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
@@ -36,14 +36,14 @@ pub async fn tag(client: &Client, args: TagArgs) -> Result<u8> {
 /// Example: roost image delete web
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// Names
+    /// Names of the images
     #[arg(required = true)]
     pub names: Vec<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// `roost image delete`.
+/// Runs `roost image delete`.
 pub async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
     let mut all = Batch::default();
     for name in &args.names {

@@ -1,4 +1,4 @@
-//! `image outdated`.
+//! `roost image outdated`: lists the jobs and containers whose image tag has moved.
 
 use crate::{
     client::registry_credentials,
@@ -18,15 +18,15 @@ use http::Method;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::client::Client;
 
-/// List the jobs and containers whose image's tag leads to another image by now
+/// List the jobs and containers whose tag now points to a different image
 ///
-/// Images that were pulled are compared with their registry. Nothing is pulled. The exit code is 1 if a registry could not be asked.
+/// Pulled images are compared with their registry. Nothing is pulled. The exit code is 1 if a registry could not be queried.
 ///
 /// Example: roost image outdated
 #[derive(Args)]
 #[command(mut_arg("watch", |arg| arg.hide(true)))]
 pub struct OutdatedArgs {
-    /// Also those that are current, or have no tag
+    /// Also list those whose image is up to date or has no tag
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Images on their way, as people see it.
+//! Shows the progress of an image operation, such as a pull, push or import.
 
 use crate::{
     output::message,
@@ -11,17 +11,17 @@ use api::{
 use std::{cell::RefCell, time::Duration};
 use wire::client::Lines;
 
-/// How it ended well.
+/// The successful result of an image operation.
 pub enum ImageOutcome {
     Stored(Box<ImageRecord>),
-    /// Several, of one archive.
+    /// Several images were loaded from one archive.
     Loaded(Vec<ImageRecord>),
-    /// It is in another registry, under this digest.
+    /// The image was pushed to another registry, where it has this digest.
     Pushed(String),
 }
 
 impl ImageOutcome {
-    /// What is in the cluster now.
+    /// Returns the images that the operation added to the cluster.
     pub fn into_images(self) -> Vec<ImageRecord> {
         match self {
             Self::Stored(image) => vec![*image],
@@ -31,7 +31,7 @@ impl ImageOutcome {
     }
 }
 
-/// Shows progress until the image is there or failed, and says so.
+/// Shows the progress of an operation until it finishes or fails, and then prints a summary.
 pub async fn follow(lines: Lines<ImageProgress>, name: &str) -> Result<()> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => print_image_ready(&image, took),
@@ -41,7 +41,7 @@ pub async fn follow(lines: Lines<ImageProgress>, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Says that an image is there.
+/// Prints that an image is ready, with its digest, its size and the time taken. Warns about 32-bit images.
 pub fn print_image_ready(image: &ImageRecord, took: Duration) {
     message::done(&format!(
         "{}@sha256:{}…   {} in {:.1} s",
@@ -57,7 +57,7 @@ pub fn print_image_ready(image: &ImageRecord, took: Duration) {
     }
 }
 
-/// Shows progress until the image is there or failed.
+/// Shows the progress of an operation that adds one image to the cluster. Returns the image and the time taken.
 pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRecord, Duration)> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => Ok((*image, took)),
@@ -65,7 +65,7 @@ pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(
     }
 }
 
-/// The same, for whoever says it in other words.
+/// Shows the progress of an operation and returns its outcome, for callers that print their own summary.
 pub async fn wait_for_outcome(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageOutcome, Duration)> {
     let last = RefCell::default();
     tokio::select! {
@@ -74,7 +74,7 @@ pub async fn wait_for_outcome(lines: Lines<ImageProgress>, name: &str) -> Result
     }
 }
 
-/// Keeps the words of the progress line in `last`.
+/// Draws the progress line until the operation ends, and keeps the line's current text in `last`.
 async fn draw_progress(mut lines: Lines<ImageProgress>, name: &str, last: &RefCell<String>) -> Result<(ImageOutcome, Duration)> {
     let (line, mut waiting) = (ProgressLine::new(name), None);
     let show = |done, total, text: &str| {

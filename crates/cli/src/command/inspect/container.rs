@@ -1,4 +1,5 @@
-//! A container in the shape of docker's API (`GET /containers/{id}/json`), as far as scripts read it. Pure.
+//! Converts a container to the JSON of Docker's `GET /containers/{id}/json`, limited to the fields that scripts commonly read.
+//! Performs no I/O.
 
 use crate::docker::state;
 use api::{
@@ -10,12 +11,12 @@ use api::{
 };
 use serde_json::{Map, Value, json};
 
-/// Name of the cluster's network in docker's shape.
+/// The name of the cluster's default network in Docker-style output.
 pub const NETWORK: &str = "roost";
-/// A time that never was, as Go writes it.
+/// Go's zero time, which Docker prints for an event that has not happened.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// The whole.
+/// Returns the complete `docker inspect` JSON for a container.
 pub fn to_docker_json(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
     let (view, template) = (&detail.view, &detail.template);
     let Some(main) = template.containers.first() else { return Value::Null };
@@ -38,7 +39,7 @@ pub fn to_docker_json(detail: &ContainerDetail, server: Option<&ServerSpec>) -> 
     })
 }
 
-/// Program and arguments, as the container runs them.
+/// Returns the program and arguments that the container runs: its entrypoint followed by its command.
 pub fn command_line(detail: &ContainerDetail) -> Vec<String> {
     let Some(main) = detail.template.containers.first() else { return Vec::new() };
     [entrypoint(detail, main), command(detail, main)].concat()
@@ -50,7 +51,7 @@ fn entrypoint(detail: &ContainerDetail, main: &ContainerTemplate) -> Vec<String>
 }
 
 fn command(detail: &ContainerDetail, main: &ContainerTemplate) -> Vec<String> {
-    // An entrypoint of one's own takes the image's command away with the image's entrypoint.
+    // Overriding the entrypoint also discards the image's default command.
     let image = detail.image_config.as_ref().filter(|_| main.entrypoint.is_none()).map(|image| image.command.clone());
     main.command.clone().or(image).unwrap_or_default()
 }
@@ -163,7 +164,7 @@ fn host_config(detail: &ContainerDetail, main: &ContainerTemplate) -> Value {
     all
 }
 
-/// With docker's words for what Roost keeps itself.
+/// Describes Roost's log settings with Docker's driver and option names.
 fn log_config(logging: &Logging) -> Value {
     let size = logging.file_size.map(|size| ("max-size".to_owned(), json!(size.0.to_string())));
     let files = logging.files.map(|files| ("max-file".to_owned(), json!(files.to_string())));
@@ -222,12 +223,12 @@ fn bindings(ports: &[PublishedPort]) -> Value {
     Value::Object(all)
 }
 
-/// `80/tcp`.
+/// Formats the container side of a port, as in `80/tcp`.
 fn container_port(port: &PublishedPort) -> String {
     format!("{}/{}", port.container_ports().span(), port.protocol.as_str())
 }
 
-/// `0.0.0.0:8080->80/tcp`, as `docker ps` has it.
+/// Formats a published port like `docker ps`, as in `0.0.0.0:8080->80/tcp`.
 pub fn format_published_port(port: &PublishedPort) -> String {
     format!("{}:{}->{}", port.listen_address(), port.host_ports().span(), container_port(port))
 }

@@ -1,9 +1,10 @@
-//! An image in the shape of docker's API (`GET /images/{name}/json`), as far as scripts read it. Pure.
+//! Converts an image to the JSON of Docker's `GET /images/{name}/json`, limited to the fields that scripts commonly read.
+//! Performs no I/O.
 
 use api::image::ImageRecord;
 use serde_json::{Map, Value, json};
 
-/// The whole.
+/// Returns the complete `docker inspect` JSON for an image.
 pub fn to_docker_json(image: &ImageRecord) -> Value {
     let config = &image.config;
     let set = |names: &[String]| names.iter().map(|name| (name.clone(), json!({}))).collect::<Map<_, _>>();

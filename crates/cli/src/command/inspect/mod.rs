@@ -1,4 +1,4 @@
-//! `inspect`: JSON in docker's shape, for scripts that read it.
+//! `roost inspect`: prints JSON in Docker's format, for scripts that expect it.
 
 mod container;
 mod image;
@@ -22,7 +22,7 @@ use wire::client::Client;
 
 /// Print containers and images as JSON, in the format of docker inspect
 ///
-/// Everything that Roost itself knows of them is in: roost show.
+/// For all of Roost's own details, see: roost show.
 ///
 /// Example: roost inspect -f '{{.NetworkSettings.IPAddress}}' web
 ///
@@ -32,18 +32,18 @@ pub struct InspectArgs {
     /// Names of containers, instances or images
     #[arg(required = true)]
     pub names: Vec<String>,
-    /// A Go template for each: '{{.State.Status}}', '{{json .Config}}'
+    /// Format each object with a Go template, such as '{{.State.Status}}' or '{{json .Config}}'
     #[arg(short, long, value_name = "TEMPLATE")]
     pub format: Option<String>,
-    /// Only things of this kind
+    /// Inspect only objects of this kind
     #[arg(long = "type", value_enum, value_name = "KIND")]
     pub kind: Option<ObjectKind>,
-    /// With what containers have on disk: SizeRw, their own, and SizeRootFs, together with their image
+    /// Include a container's disk usage: SizeRw for its own files, and SizeRootFs for those plus its image
     #[arg(short, long)]
     pub size: bool,
 }
 
-/// What can be inspected.
+/// The kinds of objects that `roost inspect` accepts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ObjectKind {
     /// A container, or an instance of a job
@@ -52,7 +52,7 @@ pub enum ObjectKind {
     Image,
 }
 
-/// `roost inspect`.
+/// Runs `roost inspect`.
 pub async fn inspect(client: &Client, args: InspectArgs) -> Result<u8> {
     let template = Template::from_flag(args.format.as_deref())?;
     let (mut all, mut found) = (Batch::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! What commands about jobs take.
+//! The arguments of the `roost job` subcommands.
 
 use crate::{
     output::{self, Format, ListArgs},
@@ -33,49 +33,50 @@ pub enum JobCommand {
     Delete(DeleteArgs),
 }
 
-/// Run so many instances of a container as it stands, or of an image, wherever they fit
+/// Run a number of instances of an image or of an existing container
 ///
-/// With --restart on-failure they run to completion: an instance that ends with exit code 0 has done its work.
+/// The instances are placed on any servers where they fit. With --restart on-failure they run to completion: an instance that
+/// exits with code 0 is not started again.
 ///
 /// Example: roost job add web 6 -r 2
 #[derive(Args)]
 pub struct AddArgs {
-    /// A container whose like is wanted, or an image
+    /// An image, or a container to copy in its current state
     pub base: String,
-    /// How many
+    /// Number of instances
     #[arg(allow_negative_numbers = true)]
     pub count: i64,
-    /// Program and arguments instead of the image's
+    /// Program and arguments, replacing the image's command
     #[arg(last = true)]
     pub command: Vec<String>,
-    /// Name of the job; the base's when absent
+    /// Name of the job (default: the name of its base)
     #[arg(long)]
     pub name: Option<Name>,
     /// Network to attach to
     #[arg(short = 'n', value_name = "NETWORK")]
     pub net: Option<NetworkArg>,
-    /// Jobs of the same group share one server
+    /// Placement group; jobs in the same group run on one server
     #[arg(short, long)]
     pub group: Option<Name>,
-    /// At most so many on one server
+    /// Maximum number of instances per server
     #[arg(short = 'r', long = "per-server", value_name = "COUNT")]
     pub per_server: Option<u32>,
-    /// How to choose among servers that fit
+    /// How to choose among the servers where an instance fits
     #[arg(short, long, value_enum, default_value_t = StrategyArg::Resource)]
     pub strategy: StrategyArg,
-    /// Only servers with this label
+    /// Use only servers with this label
     #[arg(long, value_name = "KEY=VALUE")]
     pub require: Vec<PairArg>,
-    /// Not on servers with instances of this job or container
+    /// Avoid servers that run this job or container
     #[arg(long, value_name = "NAME")]
     pub avoid: Vec<Name>,
-    /// Only on these servers
+    /// Use only these servers
     #[arg(long = "on", value_name = "SERVER")]
     pub servers: Vec<Name>,
-    /// An upgrade waits so long between two batches
+    /// Delay between two batches of an upgrade
     #[arg(short = 'i', long, value_name = "DURATION")]
     pub interval: Option<Span>,
-    /// An upgrade replaces so many at a time
+    /// Number of instances that an upgrade replaces at a time
     #[arg(long, value_name = "COUNT")]
     pub parallel: Option<u32>,
     #[command(flatten)]
@@ -88,19 +89,19 @@ pub struct AddArgs {
     pub change: ChangeArgs,
 }
 
-/// One address for all instances.
+/// The flags for a job's virtual IP address, which balances over all instances.
 #[derive(Args)]
 pub struct VipArgs {
-    /// One address that stays and leads to all instances: auto, or which
+    /// Give the job a stable virtual IP that balances over all instances: auto, or an address
     #[arg(long, value_name = "ADDRESS")]
     pub vip: Option<VipArg>,
-    /// A port of that address and the container's behind it; those that are published when absent
+    /// Map a port of the virtual IP to a container port (default: the published ports)
     #[arg(long, value_name = "PORT[:CONTAINER]", requires = "vip")]
     pub vip_port: Vec<PortsArg>,
-    /// Lead each client to one instance, instead of its connections in turn
+    /// Send each client address to the same instance, instead of round-robin
     #[arg(long, requires = "vip")]
     pub vip_by_source: bool,
-    /// Give each instance on this server so many shares of the connections, 1 to 100; others get one
+    /// Weight, from 1 to 100, of each instance on this server; instances on other servers have weight 1
     #[arg(long, value_name = "SERVER=WEIGHT", requires = "vip", value_delimiter = ',', value_parser = parse_weight)]
     pub vip_weight: Vec<(Name, u16)>,
 }
@@ -111,7 +112,7 @@ fn parse_weight(text: &str) -> Result<(Name, u16)> {
     Ok((Name::parse("server", server)?, weight.parse().map_err(|_| wrong())?))
 }
 
-/// A virtual address, or the next free one.
+/// The value of `--vip`: an address, or `None` for the next free one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VipArg(pub Option<Ipv4Addr>);
 
@@ -129,7 +130,7 @@ impl FromStr for VipArg {
 }
 
 impl VipArgs {
-    /// What is asked for.
+    /// Returns the requested virtual IP, or `None` without `--vip`.
     pub fn to_vip(&self) -> Option<Vip> {
         let VipArg(address) = self.vip?;
         let port = |PortsArg(port): &PortsArg| VipPort {
@@ -144,15 +145,15 @@ impl VipArgs {
     }
 }
 
-/// How to say where the instances are, once they run.
+/// The flag that controls how a job's instances are listed once they run.
 #[derive(Args)]
 pub struct InstanceListArgs {
-    /// wide names every instance; when absent more than 20 are counted
+    /// Output format; wide lists every instance, while table prints only counts if there are more than 20
     #[arg(short, long, value_parser = output::format_parser(&["table", "wide"]), default_value = "table")]
     pub output: Format,
 }
 
-/// Strategies.
+/// The placement strategies that `--strategy` accepts.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum StrategyArg {
     Resource,
@@ -165,27 +166,27 @@ pub enum StrategyArg {
 /// Example: roost job show web
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the job
     pub name: Name,
-    /// How to show it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     pub output: Format,
 }
 
-/// Change how many instances a job has: a number, or +2, or -2
+/// Change the number of a job's instances
 ///
 /// Example: roost job scale web 8
 #[derive(Args)]
 pub struct ScaleArgs {
-    /// Its name
+    /// Name of the job
     pub name: Name,
-    /// The number, or the difference
+    /// The new number, or a difference such as +2 or -2
     #[arg(allow_hyphen_values = true)]
     pub count: String,
-    /// Jobs of the same group share one server
+    /// Placement group; jobs in the same group run on one server
     #[arg(short, long)]
     pub group: Option<Name>,
-    /// From now on at most so many on one server
+    /// New maximum number of instances per server
     #[arg(short = 'r', long = "per-server", value_name = "COUNT")]
     pub per_server: Option<u32>,
     #[command(flatten)]
@@ -194,38 +195,40 @@ pub struct ScaleArgs {
     pub change: ChangeArgs,
 }
 
-/// Replace a job's instances by new ones, some at a time; goes back by itself when new ones are not healthy
+/// Replace a job's instances with new ones, in batches
+///
+/// The job is rolled back automatically if the new instances are not healthy.
 ///
 /// Example: roost job upgrade web --image nginx:1.29 -i 20
 #[derive(Args)]
 pub struct UpgradeArgs {
-    /// Its name
+    /// Name of the job
     pub name: Name,
-    /// New image; when absent the present one is looked at afresh, and a container the job was made of is read again
+    /// The new image. By default, the current tag is resolved again, or the job's base container is copied again
     #[arg(long)]
     pub image: Option<String>,
-    /// Wait so long between two batches
+    /// Delay between two batches
     #[arg(short, long, value_name = "DURATION")]
     pub interval: Option<Span>,
-    /// Replace so many at a time
+    /// Number of instances to replace at a time
     #[arg(long, value_name = "COUNT")]
     pub parallel: Option<u32>,
-    /// How long new instances must stay healthy before the upgrade goes on from its first batch, and before it is done: if one
-    /// does not, it goes back. Default: 10s, or as long as the slowest health check needs to fail
+    /// How long new instances must stay healthy, after the first batch and at the end, or the upgrade is rolled back (default:
+    /// 10s, or the time that the slowest health check needs to fail)
     #[arg(long, value_name = "DURATION")]
     pub monitor: Option<Span>,
     /// Set an environment variable
     #[arg(short, long = "env", value_name = "KEY=VALUE")]
     pub env: Vec<PairArg>,
-    /// Memory each may use, and reserves
+    /// Memory limit and reservation of each instance
     #[arg(long, value_name = "SIZE")]
     pub memory: Option<api::Bytes>,
-    /// Cores each may use, and reserves
+    /// CPU limit and reservation of each instance, in cores
     #[arg(long, value_name = "CORES")]
     pub cpu: Option<api::Cpu>,
     #[command(flatten)]
     pub given: ProjectedFileChanges,
-    /// Program and arguments instead of the image's
+    /// Program and arguments, replacing the image's command
     #[arg(last = true)]
     pub command: Vec<String>,
     #[command(flatten)]
@@ -234,14 +237,14 @@ pub struct UpgradeArgs {
     pub change: ChangeArgs,
 }
 
-/// Go back to an earlier revision of a job
+/// Roll a job back to an earlier revision
 ///
 /// Example: roost job rollback web
 #[derive(Args)]
 pub struct RollbackArgs {
-    /// Its name
+    /// Name of the job
     pub name: Name,
-    /// Which revision; the one before when absent
+    /// The revision to return to (default: the previous one)
     pub revision: Option<u32>,
     #[command(flatten)]
     pub places: InstanceListArgs,
@@ -249,14 +252,14 @@ pub struct RollbackArgs {
     pub change: ChangeArgs,
 }
 
-/// Let an instance whose volumes are on a server that is away begin with empty ones on another
+/// Start an instance on another server with empty volumes, because its own server is unavailable
 ///
-/// What is on that server stays there, and is not used any more.
+/// The data on the unavailable server stays there, but is no longer used.
 ///
 /// Example: roost job start-empty db/1
 #[derive(Args)]
 pub struct StartEmptyArgs {
-    /// The instance: job/number
+    /// The instance, as job/number
     pub instance: api::Target,
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -267,7 +270,7 @@ pub struct StartEmptyArgs {
 /// Example: roost job delete web
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// Their names
+    /// Names of the jobs
     #[arg(required = true)]
     pub names: Vec<Name>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Flags of `job add` when the base is a container: they change its template for the job. Pure.
+//! Applies the flags of `roost job add` to the template of a base container. Performs no I/O.
 
 use api::{
     Error, Result,
@@ -6,7 +6,8 @@ use api::{
 };
 use std::mem::{replace, take};
 
-/// The base's template with the flags applied. `given` is what the flags come to, and `plain` what no flags come to.
+/// Returns the base's template with the flags applied. `from_flags` is the template built from the flags, and `plain` is the
+/// template built without any flags.
 pub fn apply_flags(mut base: PodTemplate, mut from_flags: PodTemplate, plain: &PodTemplate) -> Result<PodTemplate> {
     if (&from_flags.network, &from_flags.attachments) != (&plain.network, &plain.attachments) {
         (base.network, base.attachments) = (take(&mut from_flags.network), take(&mut from_flags.attachments));
@@ -39,7 +40,8 @@ fn apply_container_flags(base: &mut ContainerTemplate, from_flags: &mut Containe
     adopt(&mut base.command, &mut from_flags.command, &plain.command);
 }
 
-/// Moves a value that a flag has set into the base. What stays behind in `given` was not applied.
+/// Moves a value into the base if a flag has changed it, and resets it in `from_flags`. Any difference left in `from_flags`
+/// afterwards is a flag that was not applied.
 fn adopt<T: Clone + PartialEq>(base: &mut T, from_flags: &mut T, plain: &T) {
     if from_flags != plain {
         *base = replace(from_flags, plain.clone());

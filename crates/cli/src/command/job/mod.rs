@@ -1,4 +1,4 @@
-//! Jobs: `addjob` and its family.
+//! `roost job`: creates, lists, scales, upgrades, rolls back and deletes jobs.
 
 mod args;
 mod from_container;
@@ -26,7 +26,7 @@ use http::Method;
 use std::collections::BTreeMap;
 use wire::client::Client;
 
-/// The image of what runs: after an upgrade that was taken back, the one before.
+/// Returns the image of the job's active revision. After a rolled-back upgrade, that is the previous image.
 fn active_image(job: &JobView) -> String {
     let in_force = progress::active_revision(job);
     let past = job.spec.history.iter().rev().find(|past| past.revision == in_force).filter(|_| in_force != job.spec.revision);
@@ -62,7 +62,7 @@ const COLUMNS: &[Column<JobView>] = &[
     wide("FOLLOW", |job| or_dash(job.spec.follow.as_ref().map(|follow| follow.every))),
 ];
 
-/// Runs a job command; its exit code.
+/// Runs a `roost job` subcommand and returns its exit code.
 pub async fn run(client: &Client, command: JobCommand) -> Result<u8> {
     match command {
         JobCommand::Add(args) => add(client, *args).await,
@@ -109,7 +109,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         vip: args.vip.to_vip(),
         dry_run,
     };
-    // Its base may have to be read first.
+    // Use the longer timeout, because the manager may first have to save the base container as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
     let name = match create_job(&patient, &request).await? {
         CreateOutcome::Job(name) => name,
@@ -124,7 +124,8 @@ fn template_from_flags(args: &AddArgs) -> Result<PodTemplate> {
     flags.template(&args.base, args.command.clone())
 }
 
-/// The base container's template with the flags applied. None without flags: the manager then takes it as it is.
+/// Returns the base container's template with the flags applied. Returns `None` if there are no flags, and the manager then uses
+/// the template unchanged.
 async fn container_template(client: &Client, args: &AddArgs) -> Result<Option<PodTemplate>> {
     let (given, plain) = (template_from_flags(args)?, TemplateArgs::default().template(&args.base, Vec::new())?);
     if given == plain {
@@ -134,7 +135,7 @@ async fn container_template(client: &Client, args: &AddArgs) -> Result<Option<Po
     from_container::apply_flags(detail.template.as_ref().clone(), given, &plain).map(Some)
 }
 
-/// Instances of a job come back by themselves, unless told otherwise.
+/// Builds the template for a job from an image. The restart policy is `always` unless `--restart` is given.
 fn job_template(args: &AddArgs) -> Result<PodTemplate> {
     let mut template = template_from_flags(args)?;
     if args.template.restart.is_none() {
@@ -147,7 +148,7 @@ fn job_template(args: &AddArgs) -> Result<PodTemplate> {
 
 enum CreateOutcome {
     Job(Name),
-    /// What a dry run would do.
+    /// The changes that a dry run would make.
     DryRun(ChangeSummary),
 }
 
@@ -171,14 +172,14 @@ async fn create_job(client: &Client, request: &JobRequest) -> Result<CreateOutco
     Ok(CreateOutcome::Job(made.name))
 }
 
-/// What is waited for of a job, and how it is shown then.
+/// The job to wait for, the kind of change to wait for, and the output format of the result.
 struct WaitTarget<'a> {
     name: &'a Name,
     change: JobChange,
     format: Format,
 }
 
-/// Waits until the job is as asked for, and shows where its instances are.
+/// Waits until the job has reached the requested state, and prints where its instances run.
 async fn wait_and_report(
     client: &Client,
     WaitTarget { name, change: asked, format }: WaitTarget<'_>,
@@ -211,13 +212,14 @@ async fn wait_and_report(
     Ok(0)
 }
 
-/// Most instances, and most servers, that are named without being asked for.
+/// The maximum number of instances, and of servers, that are listed individually without `-o wide`.
 const MAX_LISTED: usize = 20;
 
-/// A line for each server: its instances with their addresses, or how many there are when all together are too many to read.
+/// Returns one line per server with its instances and their addresses. If the job has too many instances to list, the lines give
+/// only counts.
 fn placement_lines(job: &JobView, wide: bool) -> Vec<String> {
     let mut servers: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    // Those on their way out finish their connections meanwhile; they are not the job's any more.
+    // Skip draining instances: they are finishing their connections and no longer count as part of the job.
     for instance in job.instances.iter().filter(|instance| instance.wanted == Some(Wanted::Run)) {
         let place = format!("{} {}", instance.name, or_dash(instance.address));
         servers.entry(or_dash(instance.server.as_ref())).or_default().push(place);
@@ -298,7 +300,7 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
         dry_run: args.change.dry_run,
     };
     let target = format!("{}/upgrade", job_path(&args.name));
-    // Its base may have to be read first.
+    // Use the longer timeout, because the manager may first have to save the base container as an image.
     let patient = client.clone().with_timeout(args.change.timeout.duration());
     let send = || patient.send::<_, ChangeSummary>(Method::POST, &target, &request);
     let changed = match (send().await, &args.image) {
@@ -350,7 +352,7 @@ async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
     wait_and_report(client, WaitTarget { name, change: JobChange::Count, format: Format::Table }, &args.change).await
 }
 
-/// All are told before the first is waited for.
+/// Deletes jobs. Sends all requests before waiting for any job's instances to be removed.
 async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
     let (mut all, mut told) = (Batch::default(), Vec::new());
     for name in &args.names {

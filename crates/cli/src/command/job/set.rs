@@ -1,4 +1,4 @@
-//! `job set`: settings that make no new revision.
+//! `roost job set`: changes job settings that do not create a new revision.
 
 use crate::{
     client::change::{Route, send_dry_run},
@@ -10,24 +10,24 @@ use clap::{ArgGroup, Args};
 use http::Method;
 use wire::client::Client;
 
-/// Let a job follow its image's tag, or no longer
+/// Turn automatic upgrades on or off for a job
 ///
-/// A job that follows is upgraded whenever the tag leads to another image, with health checks and rollback. An image that it was
-/// rolled back from is not tried again.
+/// A job that follows its image's tag is upgraded whenever the tag points to a different image, with health checks and rollback.
+/// An image that was rolled back is not tried again.
 ///
 /// Example: roost job set web --follow --every 10m
 #[derive(Args)]
 #[command(group(ArgGroup::new("setting").required(true)))]
 pub struct SetArgs {
-    /// The job
+    /// Name of the job
     name: Name,
-    /// Upgrade it when its image's tag changes
+    /// Upgrade the job whenever its image's tag changes
     #[arg(long, group = "setting")]
     follow: bool,
-    /// Stop following
+    /// Stop following the tag
     #[arg(long, group = "setting", conflicts_with_all = ["every", "monitor"])]
     no_follow: bool,
-    /// How often the registry of a pulled image is asked; 5m at first
+    /// How often to check the registry of a pulled image (initially 5m)
     #[arg(long, value_name = "DURATION")]
     every: Option<Span>,
     /// How long new instances must stay healthy, as in an upgrade

@@ -1,11 +1,11 @@
-//! Where instances are, and when a job is as it was asked for.
+//! Tests how a job's instances are listed, and when waiting for a job ends.
 
 use super::{active_image, placement_lines};
 use crate::progress::{JobChange, WaitState, active_revision, job_state};
 use api::view::{ContainerView, JobView};
 use serde_json::json;
 
-/// An instance that runs healthy, as the API says it.
+/// Returns the API view of a running, healthy instance.
 fn instance(slot: usize, server: usize, revision: u32) -> ContainerView {
     serde_json::from_value(json!({
         "name": format!("web/{slot}"), "job": "web", "slot": slot, "kind": "app", "image": "web", "state": "running",
@@ -15,7 +15,8 @@ fn instance(slot: usize, server: usize, revision: u32) -> ContainerView {
     .unwrap()
 }
 
-/// A job of so many on so many servers, whose newest revision is the second one when there is an upgrade in this state.
+/// Returns a job with `count` instances on `servers` servers. With `rollout`, the job has an upgrade from revision 1 to 2 in that
+/// state.
 fn web_job(count: usize, servers: usize, rollout: Option<&str>) -> JobView {
     let revision = if rollout.is_some() { 2 } else { 1 };
     let runs = if rollout.is_some_and(|state| state != "done") { 1 } else { revision };
@@ -54,7 +55,7 @@ fn a_rollback_is_an_error_only_when_waiting_for_the_upgrade() {
     for state in ["running", "rolling_back"] {
         assert!(matches!(job_state(&web_job(3, 2, Some(state)), JobChange::Count), WaitState::Pending { .. }), "{state}");
     }
-    // Asked for more than there are, which has no place.
+    // Scale up by one instance, which then cannot be placed.
     let mut more = back.clone();
     more.spec.count = 4;
     assert!(matches!(job_state(&more, JobChange::Count), WaitState::Pending { .. }));

@@ -1,4 +1,4 @@
-//! Changes of a load balancer that runs: its backends and its settings.
+//! Changes the backends and settings of a running load balancer.
 
 use super::options::OptionArgs;
 use crate::{
@@ -28,9 +28,10 @@ pub enum Backends {
     ///
     /// Example: roost lb backends add ha1 web1:10.0.4.20:9000 service:wordpress
     Add {
-        /// The load balancer
+        /// Name of the load balancer
         lb: Name,
-        /// [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT; https://, grpc:// or grpcs:// may come first
+        /// [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT and an optional https://,
+        /// grpc:// or grpcs:// prefix
         #[arg(required = true)]
         backends: Vec<Backend>,
         #[command(flatten)]
@@ -38,14 +39,16 @@ pub enum Backends {
         #[command(flatten)]
         change: DryRunArgs,
     },
-    /// Remove backends from a load balancer. Their open connections go on
+    /// Remove backends from a load balancer
+    ///
+    /// Their open connections are not interrupted.
     ///
     /// Example: roost lb backends delete ha1 10.0.4.20:9000
     #[command(visible_alias = "rm")]
     Delete {
-        /// The load balancer
+        /// Name of the load balancer
         lb: Name,
-        /// Their names or addresses
+        /// Names or addresses of the backends
         #[arg(required = true)]
         backends: Vec<String>,
         #[command(flatten)]
@@ -55,11 +58,10 @@ pub enum Backends {
 
 /// One setting of a load balancer with its new value.
 pub struct SetArgs {
-    /// The load balancer
+    /// The name of the load balancer.
     pub lb: Name,
-    /// What to change
     pub setting: Setting,
-    /// The new value; none for the default
+    /// The new value, or `none` to restore the default.
     pub value: String,
     pub ca: AcmeArgs,
     pub change: DryRunArgs,
@@ -67,29 +69,30 @@ pub struct SetArgs {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Setting {
-    /// How a backend is chosen
+    /// The balancing algorithm
     Mode,
-    /// The host name
+    /// The host name to serve
     Url,
-    /// File with the certificate and perhaps its key, or several as in site.crt,site.key. It is used once its key is there too
+    /// File with the certificate and optionally its key, or several files as in site.crt,site.key. It takes effect once its key
+    /// is set too
     Cert,
     /// File with the certificate's key
     Key,
-    /// The e-mail address for a certificate by ACME
+    /// The e-mail address for an ACME certificate
     Acme,
-    /// Worker processes or threads, 1 to 64
+    /// Number of worker processes or threads, 1 to 64
     Workers,
     /// DNS servers for backends outside the cluster, as in 192.0.2.1,192.0.2.2
     Resolvers,
-    /// A path that backends must answer
+    /// The HTTP path for backend health checks
     Check,
-    /// Its servers, as in s1,s3
+    /// The servers to run on, as in s1,s3
     Servers,
-    /// A floating IP in front of its servers
+    /// A floating IP in front of the load balancer's servers
     Vip,
     /// on or off: send the PROXY protocol to backends
     ProxyProtocol,
-    /// A path that is removed from the requests below it
+    /// A path prefix to remove from requests
     StripPrefix,
     /// A header to set in each request, as in 'X-Team: blue'
     RequestHeader,
@@ -99,22 +102,22 @@ pub enum Setting {
     ResponseHeader,
     /// A header to remove from each response
     RemoveResponseHeader,
-    /// How long a client or a backend may be silent
+    /// How long a client or a backend may be idle
     IdleTimeout,
     /// How long a backend may take to accept a connection
     ConnectTimeout,
-    /// Addresses whose X-Forwarded-For and X-Forwarded-Proto are believed
+    /// Addresses whose X-Forwarded-For and X-Forwarded-Proto headers are trusted
     #[value(alias = "trusted-proxies")]
     TrustedProxy,
     /// File with the CA certificates that verify TLS backends
     BackendCa,
-    /// The name in the certificates of the backends
+    /// The name expected in the backends' certificates
     BackendName,
     /// on or off: write a log line for each request
     Log,
 }
 
-/// `roost lb backends`.
+/// Runs `roost lb backends`.
 pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
     let (Backends::Add { lb: name, change, .. } | Backends::Delete { lb: name, change, .. }) = &command;
     let edit = |spec: &mut Lb| match &command {
@@ -132,7 +135,8 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
     };
     let options = if let Backends::Add { missing, .. } = &command { missing.to_put_options(change) } else { change.into() };
     let code = managed_service::edit(client, ResourceRef { kind: Kind::Lb, name }, edit, options).await?;
-    // Scripts add addresses by the hundred, and each look probes all backends. Names are what people mistype.
+    // Warn only if a backend was given by name, which is easy to mistype. Scripts add hundreds of addresses, and each check
+    // probes all backends.
     if let Backends::Add { backends, .. } = &command
         && !change.dry_run
         && backends.iter().any(|backend| !matches!(backend.place, BackendTarget::Address(_)))
@@ -149,7 +153,7 @@ fn add_backend(spec: &mut Lb, backend: Backend) {
     }
 }
 
-/// `roost lb set`.
+/// Runs `roost lb set` for one setting and its value.
 pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     if args.setting == Setting::Servers {
@@ -224,7 +228,7 @@ impl SetArgs {
     }
 }
 
-/// The flag that has the name of a setting, with this value. Other settings give no flag.
+/// Converts an HTTP setting and its value to the flag of the same name. For any other setting, no flag is set.
 fn as_flag(setting: Setting, value: &str) -> OptionArgs {
     let one = |own| (setting == own).then(|| value.to_owned());
     let list = |own| Vec::from_iter(one(own));
@@ -243,7 +247,7 @@ fn as_flag(setting: Setting, value: &str) -> OptionArgs {
     OptionArgs { strip_prefix: one(Setting::StripPrefix), http }
 }
 
-/// Publishes port 443 beside the plain one, since requests are redirected there.
+/// Publishes port 443 if the balancer uses HTTPS and its HTTP port is published, because HTTP requests are redirected to 443.
 pub fn publish_https(spec: &mut Lb) {
     let has = |port| spec.publish.iter().any(|own| own.container == port);
     if spec.is_secure() && spec.protocol == Traffic::Http && has(spec.port) && !has(443) {
@@ -251,7 +255,7 @@ pub fn publish_https(spec: &mut Lb) {
     }
 }
 
-/// The host name of a URL that has no path.
+/// Returns the host name of a URL. Fails if the URL has a path.
 pub fn parse_host(url: &str) -> Result<String> {
     match site::split_url(url) {
         (host, "") => Ok(host),

@@ -1,4 +1,4 @@
-//! Load balancers.
+//! `roost lb`: manages load balancers.
 
 mod change;
 mod options;
@@ -43,7 +43,7 @@ pub enum Command {
     /// Example: roost lb show ha1
     Show(ShowArgs),
     Set(Box<set::SetCommand>),
-    /// Add and remove backends, while requests go on
+    /// Add and remove backends without interrupting requests
     #[command(subcommand)]
     Backends(change::Backends),
     /// Delete load balancers
@@ -57,42 +57,44 @@ pub enum Command {
 pub enum EngineArg {
     /// HTTP or TCP, with health checks
     Haproxy,
-    /// HTTP
+    /// HTTP only
     Nginx,
-    /// TCP or UDP in the kernel: the fastest, and backends see the client's address
+    /// TCP or UDP in the kernel; the fastest engine, and backends see the client's address
     L4,
 }
 
-/// Make a load balancer
+/// Create a load balancer
 ///
-/// On one server it answers at its own address until you publish a port. On several servers, or with none named, its ports are published
-/// at once.
+/// On a single server, it is reachable only at its own address until you publish a port. On several servers, or if no server is
+/// named, its ports are published immediately.
 ///
 /// Example: roost lb add haproxy s1 -n ha1 -b job:web:80 -p 80
 ///
 /// Example: roost lb add haproxy s1,s2 --vip 192.168.122.100 -b service:wordpress
 #[derive(Args)]
 pub struct AddArgs {
-    /// The program that balances
+    /// The load balancing engine
     pub engine: EngineArg,
-    /// Its servers, as in s1,s2. Default: every server has its ports, and it moves when its own is lost
+    /// The servers to run on, as in s1,s2. By default, its ports are published on every server, and it moves if its own server is
+    /// lost
     #[arg(value_delimiter = ',')]
     pub servers: Vec<Name>,
-    /// Its name. Default: haproxy1, nginxlb1, l4lb1, …
+    /// Name of the load balancer (default: haproxy1, nginxlb1, l4lb1, …)
     #[arg(short, long)]
     pub name: Option<Name>,
-    /// The host name it is for
+    /// The host name to serve
     #[arg(short, long)]
     pub url: Option<String>,
-    /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT; https://, grpc:// or grpcs:// may come first
+    /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT and an optional
+    /// https://, grpc:// or grpcs:// prefix
     #[arg(short, long, num_args = 1.., value_delimiter = ',')]
     pub backend: Vec<Backend>,
     #[command(flatten)]
     pub missing: crate::resource::put::MissingArgs,
-    /// haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
+    /// Balancing algorithm. haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
     #[arg(short, long)]
     pub mode: Option<String>,
-    /// The port it listens on
+    /// The port to listen on
     #[arg(long, default_value = "80")]
     pub port: PortNumberArg,
     /// Balance TCP connections instead of HTTP requests
@@ -101,13 +103,13 @@ pub struct AddArgs {
     /// For l4: balance UDP
     #[arg(long, conflicts_with = "tcp")]
     pub udp: bool,
-    /// Publish a port on its servers: 80, 8080:80
+    /// Publish a port on the load balancer's servers: 80, 8080:80
     #[arg(short, long, value_name = "[HOST:]PORT")]
     pub publish: Vec<PortArg>,
-    /// A floating IP in front of its servers
+    /// Put this floating IP in front of the load balancer's servers
     #[arg(long, value_name = "IP")]
     pub vip: Option<Ipv4Addr>,
-    /// For haproxy: a path that backends must answer. Default: they must accept a connection
+    /// For haproxy: the HTTP path for backend health checks (default: check that they accept a connection)
     #[arg(long, value_name = "PATH")]
     pub check: Option<String>,
     /// For haproxy: send the PROXY protocol to backends
@@ -117,7 +119,7 @@ pub struct AddArgs {
     pub options: options::OptionArgs,
     #[command(flatten)]
     pub https: HttpsArgs,
-    /// An image of the engine. Default: made of Debian's packages
+    /// An image of the engine (default: built from Debian's packages)
     #[arg(long)]
     pub image: Option<String>,
     #[command(flatten)]
@@ -128,7 +130,7 @@ fn spec(row: &Row) -> Option<&Lb> {
     if let Spec::Lb(spec) = &row.view.record.spec { Some(spec) } else { None }
 }
 
-/// Its containers but those of keepalived.
+/// Returns the load balancer's containers, except those that run keepalived.
 fn balancer_containers(row: &Row) -> impl Iterator<Item = &ResourceContainer> {
     row.view.runs.iter().filter(|runs| row.chain.links_of_kind(Part::Container).any(|link| link.name == runs.name.as_str()))
 }
@@ -170,7 +172,7 @@ const TABLE: Table = Table {
     ],
 };
 
-/// Runs a command about load balancers.
+/// Runs a `roost lb` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, *args).await,
@@ -218,7 +220,8 @@ impl AddArgs {
             ..Lb::default()
         };
         self.options.apply(&mut spec)?;
-        // A CA has to reach it, too.
+        // Publish the ports unless the balancer has a single server. With ACME, always publish them, because the CA must reach
+        // it.
         if !is_l4 && spec.publish.is_empty() && (spec.servers.len() != 1 || spec.acme.is_some()) {
             spec.publish.push(managed_service::same_port(spec.port));
             change::publish_https(&mut spec);

@@ -6,7 +6,7 @@ use clap::Args;
 
 #[derive(Args, Default, PartialEq, Eq)]
 pub struct OptionArgs {
-    /// Remove this path from the requests below it, as in /api; none removes nothing
+    /// Remove this path prefix from requests, as in /api; none turns this off
     #[arg(long, value_name = "PATH")]
     pub strip_prefix: Option<String>,
     #[command(flatten)]
@@ -14,7 +14,7 @@ pub struct OptionArgs {
 }
 
 impl OptionArgs {
-    /// Changes the options that were given, and keeps the others.
+    /// Applies the options that were given, and keeps the others.
     pub fn apply(&self, spec: &mut Lb) -> Result<()> {
         if let Some(prefix) = &self.strip_prefix {
             let prefix = prefix.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(prefix);

@@ -9,7 +9,7 @@ use api::{Error, Name, Result, resource::Kind};
 use clap::Args;
 use wire::client::Client;
 
-/// Change a setting of a load balancer, while requests go on
+/// Change a setting of a load balancer without interrupting requests
 ///
 /// Name one setting and its value, or change several HTTP options at once with their flags.
 ///
@@ -18,12 +18,12 @@ use wire::client::Client;
 /// Example: roost lb set ha1 --idle-timeout 5m --trusted-proxy 192.0.2.0/24
 #[derive(Args)]
 pub struct SetCommand {
-    /// The load balancer
+    /// Name of the load balancer
     lb: Name,
-    /// What to change
+    /// The setting to change
     #[arg(requires = "value")]
     setting: Option<Setting>,
-    /// The new value; none for the default
+    /// The new value, or none to restore the default
     value: Option<String>,
     #[command(flatten)]
     options: OptionArgs,
@@ -33,7 +33,7 @@ pub struct SetCommand {
     change: DryRunArgs,
 }
 
-/// `roost lb set`.
+/// Runs `roost lb set` in either form.
 pub async fn run(client: &Client, command: SetCommand) -> Result<u8> {
     let SetCommand { lb, setting, value, options, ca, change } = command;
     match (setting.zip(value), options == OptionArgs::default()) {

@@ -1,4 +1,4 @@
-//! `logs`.
+//! `roost logs`: prints the output of containers and jobs.
 
 mod printer;
 mod sources;
@@ -13,49 +13,49 @@ use wire::client::Client;
 
 /// Show the output of a container or job
 ///
-/// With -f it goes on with what comes, until the program has ended and nothing starts it again by itself.
+/// With -f, new output is printed until the container has exited and will not be restarted automatically.
 ///
 /// Example: roost logs -f --tail 20 s3:c1
 ///
 /// Example: roost logs --previous web/1
 #[derive(Args)]
 pub struct LogsArgs {
-    /// [server:]name, job/number, or a job: what all its instances say, by time
+    /// [server:]name, job/number, or a job, whose instances' output is merged by time
     #[arg(required = true)]
     pub targets: Vec<String>,
-    /// Go on with new lines
+    /// Keep printing new lines
     #[arg(short, long)]
     pub follow: bool,
-    /// Only the last so many, or all
+    /// Show only this many lines from the end, or all
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = parse_tail, allow_negative_numbers = true)]
     pub tail: Option<Tail>,
-    /// Only those younger than this: 10m, or since a time: 2026-01-31T08:00:00Z
+    /// Show only lines since this time, such as 10m or 2026-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
     pub since: Option<TimeArg>,
-    /// Only those before this, written alike
+    /// Show only lines up to this time, in the same format as --since
     #[arg(long, value_name = "TIME")]
     pub until: Option<TimeArg>,
-    /// Which container of a pod of several. Default: its first
+    /// The container, in a pod that has several (default: the first)
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<Name>,
-    /// Of a job's instance: what the one before it said. That is also shown while none is there
+    /// Show the output of the previous instance in a job's slot. This is the default while the slot has no instance
     #[arg(short, long)]
     pub previous: bool,
-    /// With its labels, as docker has it
+    /// Prefix each line with the container's labels
     #[arg(long)]
     pub details: bool,
-    /// With the time of each line
+    /// Prefix each line with its timestamp
     #[arg(short, long)]
     pub timestamps: bool,
-    /// As JSON, a line each
+    /// Output format; json prints one object per line
     #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: output::Format,
 }
 
-/// Longest time that is waited for a moment to come.
+/// The upper limit of the timer for `--until`.
 const MAX_UNTIL_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
-/// `roost logs`.
+/// Runs `roost logs`.
 pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
     let until = args.until.map_or(Timestamp(u64::MAX), |TimeArg(until)| until);
     let over = tokio::time::sleep(until.since(Timestamp(base::env::now_millis())).duration().min(MAX_UNTIL_WAIT));
@@ -65,7 +65,7 @@ pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
     let gone = output::wait_for_closed_pipe();
     tokio::pin!(gone, over);
     loop {
-        // What is here already is shown together.
+        // Buffer the lines that are already available, and flush only before waiting for more.
         let here = tokio::select! {
             biased;
             line = lines.next(), if !screen.buffer.is_full() => Some(line),
@@ -99,7 +99,7 @@ pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
     }
 }
 
-/// How many lines from the end; None: all.
+/// The value of `--tail`: the number of lines from the end, or `None` for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail(Option<usize>);
 

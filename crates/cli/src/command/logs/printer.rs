@@ -1,4 +1,4 @@
-//! How lines are shown.
+//! Formats log lines and writes them to standard output and standard error.
 
 use super::LogsArgs;
 use crate::output::{self, message};
@@ -6,14 +6,15 @@ use api::{Error, Result, path, stream::LogLine, view::ContainerView};
 use std::{collections::BTreeSet, io::Write, sync::Arc};
 use wire::client::Client;
 
-/// How lines are shown.
+/// Formats and prints log lines from one or more containers.
 pub struct LogPrinter {
     json: bool,
     timestamps: bool,
-    /// Who has spoken, or may. Of several, each line has its name in front.
+    /// The names of all containers seen or expected so far. If there are several, each line is prefixed with its container's
+    /// name.
     names: BTreeSet<Arc<str>>,
     labels: String,
-    /// Whether the last line of standard output and of standard error goes on.
+    /// Whether the last line on standard output, and on standard error, was partial and will be continued.
     is_partial: [bool; 2],
     pub buffer: OutputBuffer,
 }
@@ -34,7 +35,8 @@ impl LogPrinter {
         })
     }
 
-    /// One that breaks off among several is named, and the others go on.
+    /// Handles a failed log stream. With several containers, prints a warning so that the others continue; with one, returns the
+    /// error.
     pub fn handle_stream_error(&self, name: &str, error: Error) -> Result<()> {
         if self.names.len() < 2 {
             return Err(error);
@@ -43,7 +45,7 @@ impl LogPrinter {
         Ok(())
     }
 
-    /// Shows a line. Somebody who was not there at the beginning may say it.
+    /// Formats a line and adds it to the buffer. `name` may be a container that appeared after the command started.
     pub fn add(&mut self, name: &Arc<str>, line: &LogLine) -> Result<()> {
         if !self.names.contains(name) {
             self.names.insert(Arc::clone(name));
@@ -53,7 +55,7 @@ impl LogPrinter {
             return self.buffer.add(false, &json(line, name)?);
         }
         let width = self.names.iter().map(|name| name.len()).max().unwrap_or_default();
-        // Parts of a long line stand together, unless somebody else may speak between them.
+        // Join the parts of a long line, unless lines of another container could come between them.
         let within = std::mem::replace(&mut self.is_partial[usize::from(line.stderr)], line.partial) && name.is_none();
         let time = if self.timestamps { format!("{} ", line.at) } else { String::new() };
         let whose = name.map(|name| format!("{name:width$} | ")).unwrap_or_default();
@@ -63,7 +65,7 @@ impl LogPrinter {
     }
 }
 
-/// A line as JSON, with whose it is when there are several.
+/// Formats a line as JSON. `name` is added as a field when there are several containers.
 fn json(line: &LogLine, name: Option<&str>) -> Result<String> {
     let failed = |error: serde_json::Error| Error::failed(format!("cannot be written as JSON: {error}"));
     let mut value = serde_json::to_value(line).map_err(failed)?;
@@ -82,7 +84,7 @@ fn write_ignoring_broken_pipe(out: &mut impl Write, bytes: &[u8]) -> Result<()> 
     }
 }
 
-/// Text on its way to one of the two outputs, in the order in which it came.
+/// Buffers text for standard output or standard error. It is flushed when the stream changes, which preserves the order of lines.
 #[derive(Default)]
 pub struct OutputBuffer {
     stderr: bool,
@@ -90,7 +92,7 @@ pub struct OutputBuffer {
 }
 
 impl OutputBuffer {
-    /// So many bytes are written at once.
+    /// The size at which the buffer should be flushed.
     const FLUSH_BYTES: usize = 64 << 10;
 
     pub fn is_full(&self) -> bool {
@@ -116,7 +118,7 @@ impl OutputBuffer {
     }
 }
 
-/// What the container is labelled with, in front of each line.
+/// Fetches a container's labels and formats them as the line prefix for `--details`.
 async fn labels(client: &Client, target: &str) -> Result<String> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
     let all: Vec<String> = view.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -1,4 +1,4 @@
-//! Whose lines are read: of containers, and of jobs with all their instances.
+//! Opens and merges the log streams of containers, and of all instances of jobs.
 
 use super::{LogsArgs, Tail};
 use crate::{output::message, parser::time::TimeArg};
@@ -16,13 +16,13 @@ use http::Method;
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use wire::client::{Client, Lines};
 
-/// Time between two looks for new instances of a job that is followed.
+/// The interval at which a followed job is polled for new instances.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lines, each with whose it is.
+/// A stream of log lines, each with the name of its container.
 pub type LogStream = BoxStream<'static, (Arc<str>, Result<LogLine>)>;
 
-/// A container, and what it says.
+/// The open log stream of one container.
 struct Source {
     name: Arc<str>,
     /// The instance's id. It is known only when a job is followed.
@@ -31,7 +31,8 @@ struct Source {
 }
 
 impl Source {
-    /// Opens the instance with this id, if one is given: during an upgrade, two have the same name.
+    /// Opens an instance's log stream, by id if one is given. The id is needed because two instances share a name during an
+    /// upgrade.
     async fn open_instance(client: &Client, name: &str, id: Option<InstanceId>, query: &str) -> Result<Self> {
         let instance = id.map(|id| format!("&instance={id}")).unwrap_or_default();
         Ok(Self { id, ..Self::open(client, name, &format!("{query}{instance}")).await? })
@@ -49,20 +50,20 @@ impl Source {
     }
 }
 
-/// All that is read.
+/// All log streams that the command reads.
 pub struct Sources {
     initial: Vec<Source>,
-    /// Who comes later. None: what is there is all that is shown.
+    /// The streams of job instances that start later. `None` without `--follow`.
     later: Option<BoxStream<'static, Source>>,
 }
 
-/// Something that was asked for: who there is of it, and the job that brings others.
+/// The open streams for one target, and its job if the target is one, since a job can start more instances.
 struct OpenedTarget {
     sources: Vec<Source>,
     job: Option<JobView>,
 }
 
-/// What is asked of each container.
+/// Builds the query string for each container's log request.
 fn query(args: &LogsArgs) -> String {
     let mut query = format!("follow={}&previous={}", args.follow, args.previous);
     if let Some(Tail(Some(tail))) = args.tail {
@@ -78,7 +79,7 @@ fn container_query(args: &LogsArgs) -> String {
     args.container.as_ref().map(|container| format!("&container={container}")).unwrap_or_default()
 }
 
-/// Opens what is asked for.
+/// Opens the log streams of all targets in `args`.
 pub async fn open(client: &Client, args: &LogsArgs) -> Result<Sources> {
     let opened = join_all(args.targets.iter().map(|target| open_target(client, target, args))).await;
     let (mut all, mut later) = (Vec::new(), Vec::new());
@@ -94,7 +95,7 @@ pub async fn open(client: &Client, args: &LogsArgs) -> Result<Sources> {
     Ok(Sources { initial: all, later: args.follow.then(|| stream::select_all(later).boxed()) })
 }
 
-/// The container of this name, or every instance of the job.
+/// Opens the logs of one target: a container, or every instance of a job or managed service.
 async fn open_target(client: &Client, target: &str, args: &LogsArgs) -> Result<OpenedTarget> {
     let query = query(args);
     let alone = if args.previous { None } else { Some(Source::open(client, target, &query).await) };
@@ -123,19 +124,20 @@ async fn open_target(client: &Client, target: &str, args: &LogsArgs) -> Result<O
     Ok(OpenedTarget { sources: available(opened)?, job: Some(job) })
 }
 
-/// The sources that could be opened. Fails if none could.
+/// Returns the sources that could be opened. Fails if none could.
 fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
     let (there, missing): (Vec<_>, Vec<_>) = opened.into_iter().partition(Result::is_ok);
     let mut missing: Vec<Error> = missing.into_iter().filter_map(Result::err).collect();
     if there.is_empty() && !missing.is_empty() {
         return Err(missing.remove(0));
     }
-    // What can be had is shown, and what cannot is named.
+    // Show the available logs, and warn about the others.
     missing.iter().for_each(|error| message::note(&format!("left out: {}", error.message)));
     there.into_iter().collect()
 }
 
-/// The only instance of a job is followed as several are; a container is by itself.
+/// Wraps a single source that is being followed. If it is a job's only instance, the job is followed too, so that later instances
+/// are picked up.
 async fn with_owning_job(client: &Client, target: &str, source: Source) -> Result<OpenedTarget> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
     let job = match &view.job {
@@ -153,13 +155,13 @@ async fn fetch_job(client: &Client, name: &str) -> Result<JobView> {
 struct FollowedJob {
     client: Client,
     job: String,
-    /// What is asked of each.
+    /// The query string for each new instance's log request.
     query: String,
-    /// Those that are read already.
+    /// The instances whose logs are already open.
     known: BTreeSet<InstanceId>,
 }
 
-/// Instances of a job that begin from now on, each from its first line, until the job is gone or its work is done.
+/// Yields the log stream of each new instance of a job, from its first line. Ends when the job is deleted or has completed.
 fn new_instances(followed: FollowedJob) -> BoxStream<'static, Source> {
     let look = async |mut followed: FollowedJob| {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -175,13 +177,13 @@ impl FollowedJob {
             Ok(job) if job.spec.count > 0 && job.completed == job.spec.count => return None,
             Ok(job) => job.instances,
             Err(error) if matches!(error.kind, Kind::NotFound | Kind::NotAllowed) => return None,
-            // The manager is back soon.
+            // The manager is probably restarting, so try again at the next poll.
             Err(_) => Vec::new(),
         };
         let mut fresh = Vec::new();
         for instance in instances {
             let Some(id) = instance.id.filter(|id| !self.known.contains(id)) else { continue };
-            // One that has not begun yet has its turn at the next look.
+            // An instance that has not started yet is retried at the next poll.
             if let Ok(source) = Source::open_instance(&self.client, &instance.name, Some(id), &self.query).await {
                 self.known.insert(id);
                 fresh.push(source);
@@ -192,12 +194,12 @@ impl FollowedJob {
 }
 
 impl Sources {
-    /// Who is there from the beginning.
+    /// Returns the names of the containers that were opened at the start.
     pub fn names(&self) -> Vec<Arc<str>> {
         self.initial.iter().map(|source| Arc::clone(&source.name)).collect()
     }
 
-    /// What all say: by time, or as it comes when more is waited for.
+    /// Merges all streams into one: in timestamp order, or in order of arrival with `--follow`.
     pub fn merge(self) -> LogStream {
         let Self { initial, later } = self;
         match later {

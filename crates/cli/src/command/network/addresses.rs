@@ -1,4 +1,4 @@
-//! The flags of `network add` that say which addresses containers get.
+//! The flags of `roost network add` that determine the containers' addresses.
 
 use crate::output::message;
 use api::{
@@ -9,19 +9,19 @@ use api::{
 use clap::Args;
 use std::str::FromStr;
 
-/// Addresses of a new network.
+/// The address flags of a new network.
 #[derive(Args)]
 pub struct AddressArgs {
-    /// Addresses of its containers, once for IPv4 and once for IPv6; the next free ones when absent
+    /// Subnet for the containers; give it once for IPv4 and once for IPv6 (default: the next free one)
     #[arg(long, value_name = "CIDR")]
     pub subnet: Vec<String>,
-    /// Give containers IPv6 addresses too
+    /// Also give containers IPv6 addresses
     #[arg(long)]
     pub ipv6: bool,
-    /// For the type bridge: put containers on the LAN of this interface of the servers
+    /// For type bridge: put containers on the LAN of this network interface of the servers
     #[arg(long, value_name = "NAME")]
     pub interface: Option<String>,
-    /// With --interface: the LAN's router; the first address of the subnet when absent
+    /// With --interface: the LAN's router (default: the first address of the subnet)
     #[arg(long, value_name = "ADDRESS")]
     pub gateway: Vec<String>,
     /// With --interface: the part of the subnet that containers get their addresses from
@@ -33,7 +33,7 @@ pub struct AddressArgs {
 }
 
 impl AddressArgs {
-    /// A network with these addresses, and defaults for everything else.
+    /// Builds a network spec with these addresses, and defaults for everything else.
     pub fn network(&self, is_macvlan: bool) -> Result<Network> {
         let (six, four): (Vec<_>, Vec<_>) = self.subnet.iter().cloned().partition(|text| text.contains(':'));
         let subnet = parse_single(&four, "subnet", "10.9.0.0/24")?;
@@ -79,7 +79,7 @@ impl AddressArgs {
     }
 }
 
-/// Parses a value that may be given once.
+/// Parses the value of a flag that may be given at most once.
 fn parse_single<T: FromStr>(texts: &[String], what: &str, example: &str) -> Result<Option<T>> {
     match texts {
         [] => Ok(None),

@@ -1,4 +1,4 @@
-//! The servers' WireGuard keys: listed and rotated.
+//! `roost network keys` and `roost network rotate`: list and rotate the servers' WireGuard keys.
 
 use crate::{
     client::change::{Route, apply_change},
@@ -15,15 +15,17 @@ use clap::Args;
 use http::Method;
 use wire::client::Client;
 
-/// Replace the WireGuard keys of servers now, or set the age at which Roost does. Open connections go on
+/// Rotate the servers' WireGuard keys now, or set how often Roost rotates them
+///
+/// Open connections are not interrupted.
 ///
 /// Example: roost network rotate s2
 #[derive(Args)]
 pub struct RotateArgs {
-    /// Whose keys; those of all servers when none is named
+    /// The servers whose keys to rotate (default: all servers)
     #[arg(value_name = "SERVER")]
     pub servers: Vec<Name>,
-    /// Do not rotate now: rotate each key from now on when it has this age. A new cluster has 30d
+    /// Instead of rotating now, rotate each key when it reaches this age (default for a new cluster: 30d)
     #[arg(long, value_name = "DURATION", conflicts_with = "servers")]
     pub every: Option<Span>,
     #[command(flatten)]
@@ -46,12 +48,12 @@ const fn stage(rotation: Rotation) -> &'static str {
     }
 }
 
-/// `network keys`.
+/// Runs `roost network keys`.
 pub async fn list(client: &Client, args: &ListArgs) -> Result<u8> {
     output::list(client.get(path::SERVERS).await?, COLUMNS, args).map(|()| 0)
 }
 
-/// `network rotate`.
+/// Runs `roost network rotate`.
 pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
     let ChangeArgs { detach, timeout, dry_run } = args.change;
     let request = RotateRequest { servers: args.servers, every: args.every };

@@ -1,4 +1,4 @@
-//! Networks beside the cluster's own, and who is in them.
+//! `roost network`: manages networks and the containers attached to them.
 
 mod addresses;
 mod keys;
@@ -29,7 +29,7 @@ use wire::client::Client;
 pub enum Command {
     Add(AddArgs),
     Set(SetArgs),
-    /// List networks, the cluster's own first, and whether others can read what their servers send each other
+    /// List networks, and whether their traffic between servers is encrypted
     ///
     /// Example: roost network list
     #[command(visible_alias = "ls")]
@@ -39,7 +39,7 @@ pub enum Command {
     /// Example: roost network show blue
     #[command(alias = "inspect")]
     Show(ShowArgs),
-    /// Delete networks that nobody is in
+    /// Delete networks that have no containers
     ///
     /// Example: roost network delete blue
     #[command(visible_alias = "rm")]
@@ -54,15 +54,17 @@ pub enum Command {
     Rotate(keys::RotateArgs),
 }
 
-/// Make a network: containers in it reach each other on all its servers, and nobody else reaches them
+/// Create a network
+///
+/// Containers in the network reach each other on all of its servers, and are isolated from other networks.
 ///
 /// Example: roost network add blue --subnet 10.9.0.0/24
 #[derive(Args)]
 #[command(alias = "create")]
 pub struct AddArgs {
-    /// Its name
+    /// Name of the network
     pub name: Name,
-    /// How its servers are connected
+    /// How the network's servers are connected
     #[arg(
         long = "type",
         value_enum,
@@ -70,17 +72,17 @@ pub struct AddArgs {
         default_value_if("interface", clap::builder::ArgPredicate::IsPresent, "bridge")
     )]
     pub kind: TypeArg,
-    /// The same in docker's words, in which bridge and overlay connect all containers
+    /// Docker's name for the type; bridge and overlay both connect all containers
     #[arg(short, long, value_name = "DRIVER", hide = true, conflicts_with = "kind")]
     pub driver: Option<String>,
     #[command(flatten)]
     pub unneeded: IgnoredFlags<NetworkFlagSet>,
     #[command(flatten)]
     pub addresses: addresses::AddressArgs,
-    /// Only on these servers
+    /// Limit the network to these servers
     #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
     pub servers: Vec<Name>,
-    /// Longest packet in bytes; found out when absent
+    /// Maximum packet size in bytes (default: detected automatically)
     #[arg(long, value_name = "BYTES")]
     pub mtu: Option<u32>,
     #[command(flatten)]
@@ -89,7 +91,8 @@ pub struct AddArgs {
     pub change: DryRunArgs,
 }
 
-/// Docker's drivers `bridge` and `overlay` connect all containers, as the type vxlan does here. Other types keep their names.
+/// Maps a Docker driver to a network type. `bridge` and `overlay` connect all containers, like `vxlan` in Roost, and `macvlan`
+/// becomes `bridge`. Other types keep their names.
 fn type_for_driver(name: &str) -> Result<TypeArg> {
     match name {
         "bridge" | "overlay" => Ok(TypeArg::Vxlan),
@@ -99,22 +102,22 @@ fn type_for_driver(name: &str) -> Result<TypeArg> {
     }
 }
 
-/// Who is told of the routes of a network of the type bgp.
+/// The flags for a network of type `bgp`.
 #[derive(Args)]
 pub struct BgpArgs {
-    /// For the type bgp: autonomous system of its servers. Default: 64512
+    /// For type bgp: the servers' autonomous system number (default: 64512)
     #[arg(long = "as", value_name = "NUMBER")]
     pub number: Option<u32>,
-    /// For the type bgp: a router outside that leads to its containers, and its AS
+    /// For type bgp: an external router to announce the routes to, and its AS number
     #[arg(long, value_name = "ADDRESS:AS")]
     pub router: Vec<Router>,
-    /// For the type bgp: servers that pass on what the others tell them, where many would speak with each other
+    /// For type bgp: servers that act as route reflectors, to avoid a full mesh between many servers
     #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
     pub reflectors: Vec<Name>,
 }
 
 impl BgpArgs {
-    /// What was said, beside what was so before.
+    /// Returns the BGP settings `before` with the flags applied.
     fn apply_to(&self, before: Option<Bgp>) -> Option<Bgp> {
         if self.number.is_none() && self.router.is_empty() && self.reflectors.is_empty() {
             return before;
@@ -131,17 +134,19 @@ impl BgpArgs {
     }
 }
 
-/// Have a network on other servers, or with shorter packets. Its type and its subnet stay
+/// Change a network's servers, MTU or BGP settings
+///
+/// The type and the subnet cannot be changed.
 ///
 /// Example: roost network set blue --servers s1,s2
 #[derive(Args)]
 pub struct SetArgs {
-    /// Its name
+    /// Name of the network
     pub name: Name,
-    /// Only on these servers
+    /// Limit the network to these servers
     #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
     pub servers: Option<Vec<Name>>,
-    /// Longest packet in bytes
+    /// Maximum packet size in bytes
     #[arg(long, value_name = "BYTES")]
     pub mtu: Option<u32>,
     #[command(flatten)]
@@ -150,68 +155,70 @@ pub struct SetArgs {
     pub change: DryRunArgs,
 }
 
-/// Types of networks.
+/// The network types that `--type` accepts.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum TypeArg {
-    /// Not at all: each container reaches those on its own server; or, with --interface, by their LAN
+    /// No link between servers: containers reach only those on their own server or, with --interface, the LAN
     Bridge,
     /// Layer 2: one subnet across all servers
     #[value(alias = "overlay")]
     Vxlan,
-    /// Layer 3: a slice of the subnet for each server, and routes between them; for servers on one link
+    /// Layer 3: each server has a slice of the subnet, with static routes between them; for servers on one link
     Routed,
-    /// The same, with routes that the servers tell each other and your routers (BGP)
+    /// Like routed, but the servers announce the routes to each other and to your routers over BGP
     Bgp,
-    /// The same by encrypted links (WireGuard), for servers anywhere
+    /// Like routed, but over encrypted WireGuard tunnels; for servers anywhere
     Wireguard,
 }
 
-/// Have a container or job join a network while it runs
+/// Connect a running container or job to a network
 ///
 /// Example: roost network join blue web --ip 10.9.0.5
 #[derive(Args)]
 #[command(visible_alias = "connect")]
 pub struct JoinArgs {
-    /// The network
+    /// Name of the network
     pub network: Name,
-    /// The container, or a job
+    /// The container or job
     pub container: String,
-    /// Its address there; chosen when absent
+    /// The container's address in the network (default: chosen automatically)
     #[arg(long)]
     pub ip: Option<Ipv4Addr>,
-    /// A further name that leads to it there
+    /// An additional DNS name for the container in the network
     #[arg(long, value_name = "NAME")]
     pub alias: Vec<Name>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Have a container or job leave a network while it runs
+/// Disconnect a running container or job from a network
 ///
 /// Example: roost network leave blue web
 #[derive(Args)]
 #[command(visible_alias = "disconnect")]
 pub struct LeaveArgs {
-    /// The network
+    /// Name of the network
     pub network: Name,
-    /// The container, or a job
+    /// The container or job
     pub container: String,
-    /// It leaves in any case
+    /// Accepted for Docker compatibility; has no effect
     #[arg(short, long, hide = true)]
     pub force: bool,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Find the hop that is broken between two servers or containers, and what to do about it; between all servers when none is named
+/// Find the broken hop between two servers or containers, and suggest a fix
+///
+/// Without arguments, the connections between all servers are checked.
 ///
 /// Example: roost network check web db
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A server, a container, a job, or an instance such as web/1
+    /// The source: a server, a container, a job, or an instance such as web/1
     #[arg(requires = "to")]
     pub from: Option<api::Target>,
-    /// Another one
+    /// The destination, in the same form
     pub to: Option<api::Target>,
     #[command(flatten)]
     pub list: ListArgs,
@@ -268,7 +275,7 @@ const COLUMNS: &[Column<RecordView>] = &[
     wide("MTU", |view| or_dash(spec(view).and_then(|network| network.mtu))),
 ];
 
-/// Runs a command about networks.
+/// Runs a `roost network` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,

@@ -1,4 +1,5 @@
-//! How docker's lines want a container made: from which image, with which ports, and where its name is noted.
+//! The Docker flags that only `run` and `create` have: pulling the image, publishing exposed ports, `--link`, `--volumes-from`
+//! and `--cidfile`.
 
 use crate::{command::image, input::read_error, output::message, parser::values::ExposedArg};
 use api::{Error, Kind, Name, Result, image::ImageRecord, path, spec::PublishedPort, view::ContainerRequest};
@@ -6,48 +7,49 @@ use clap::{Args, ValueEnum};
 use std::{path::PathBuf, sync::Arc};
 use wire::client::Client;
 
-/// Flags of `run` and `create` that a job does not have.
+/// The flags of `run` and `create` that a job does not have.
 #[derive(Args, Clone, Default)]
 pub struct CreateFlags {
-    /// Publish every port that its image or --expose names, each under its own number if that is free
+    /// Publish every port that the image or --expose lists, under the same number if that is free
     #[arg(short = 'P', long)]
     pub publish_all: bool,
-    /// Name a port it listens on, for --publish-all: 80, 53/udp
+    /// Declare a port for --publish-all: 80, 53/udp
     #[arg(long, value_name = "PORT")]
     pub expose: Vec<ExposedArg>,
-    /// Know another container by a further name: db, db:mysql
+    /// Make another container reachable under an additional name: db, db:mysql
     #[arg(long, value_name = "CONTAINER[:NAME]")]
     pub link: Vec<String>,
-    /// Mount what another container has mounted, on its server
+    /// Mount the volumes of another container, and run on its server
     #[arg(long, value_name = "CONTAINER[:ro]")]
     pub volumes_from: Vec<String>,
-    /// Write its name into a file, which must not be there
+    /// Write the container's name to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     pub cidfile: Option<PathBuf>,
-    /// Whether its image is pulled before
+    /// When to pull the image before creating the container
     #[arg(long, value_enum, value_name = "WHEN")]
     pub pull: Option<PullArg>,
-    /// Say nothing of its image's way here
+    /// Do not show the progress of pulling the image
     #[arg(short, long)]
     pub quiet: bool,
-    /// Refuse images for other machines than these: linux/amd64
+    /// Fail if the image is not for this platform, such as linux/amd64
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     pub platform: Option<String>,
 }
 
-/// When an image is pulled.
+/// The pull policies that `--pull` accepts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum PullArg {
-    /// Also when it is there, since it may be newer
+    /// Always pull, in case there is a newer version
     Always,
-    /// When it is not there
+    /// Pull only if the cluster does not have the image
     Missing,
-    /// Not at all
+    /// Never pull
     Never,
 }
 
 impl CreateFlags {
-    /// The request with what depends on other containers, and on the image, which is here then.
+    /// Completes a request with the parts that depend on other containers or on the image. Pulls the image first if a flag
+    /// requires it.
     pub async fn complete_request(&self, client: &Client, mut request: ContainerRequest) -> Result<ContainerRequest> {
         for link in &self.link {
             crate::command::run::links::link(client, link, &mut request.spec).await?;
@@ -94,7 +96,7 @@ impl CreateFlags {
         Ok(request)
     }
 
-    /// Writes down whose container this is, before it is made.
+    /// Writes the container's name to `--cidfile`, if that is set. Called before the container is created.
     pub fn write_cidfile(&self, name: &Name) -> Result<()> {
         let Some(file) = &self.cidfile else { return Ok(()) };
         let shown = file.display().to_string();
@@ -114,7 +116,7 @@ async fn find_image(client: &Client, image: &str) -> Result<Option<ImageRecord>>
     }
 }
 
-/// Ports that an image and --expose name, and that nobody has published yet. Their numbers on the server are chosen there.
+/// Returns the ports from the image and `--expose` that are not published yet. The cluster chooses their host port numbers.
 fn unpublished_ports(image: &ImageRecord, more: &[ExposedArg], published: &[PublishedPort]) -> Vec<PublishedPort> {
     let named = image.config.exposed.iter().filter_map(|port| port.parse::<ExposedArg>().ok());
     let mut all: Vec<_> = named.chain(more.iter().copied()).flat_map(|ExposedArg(ports)| ports.singles()).collect();

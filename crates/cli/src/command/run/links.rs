@@ -1,4 +1,4 @@
-//! What docker's older lines take from another container: a name for it, and its volumes.
+//! Docker's legacy flags that refer to another container: `--link` and `--volumes-from`.
 
 use crate::output::message;
 use api::{
@@ -10,7 +10,8 @@ use api::{
 use std::{net::IpAddr, sync::Arc};
 use wire::client::Client;
 
-/// `--link db:mysql`: `mysql` leads to `db`. Under its own name everybody finds it anyway.
+/// Applies `--link db:mysql` by adding a hosts entry that resolves `mysql` to the address of `db`. A link without an alias needs
+/// no entry, because DNS already resolves the container's own name.
 pub async fn link(client: &Client, text: &str, spec: &mut ContainerSpec) -> Result<()> {
     let (target, name) = text.split_once(':').unwrap_or((text, text));
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
@@ -20,13 +21,13 @@ pub async fn link(client: &Client, text: &str, spec: &mut ContainerSpec) -> Resu
     let Some(address) = view.address else {
         return Err(Error::conflict(format!("container {target} has no address yet, so nothing can be linked to it")));
     };
-    // It keeps its address for as long as it is there.
+    // A fixed entry is enough, because a container keeps its address for as long as it exists.
     let entry = HostEntry { name: name.to_owned(), address: Some(IpAddr::V4(address)) };
     Arc::make_mut(&mut spec.template).naming.hosts.push(entry);
     Ok(())
 }
 
-/// `--volumes-from db:ro`: the same volumes in the same places.
+/// Applies `--volumes-from db:ro` by mounting the other container's volumes at the same paths.
 pub async fn volumes_from(client: &Client, text: &str, spec: &mut ContainerSpec) -> Result<()> {
     let (target, read_only) = match text.rsplit_once(':') {
         Some((target, "ro")) => (target, true),
@@ -41,7 +42,7 @@ pub async fn volumes_from(client: &Client, text: &str, spec: &mut ContainerSpec)
         ));
     }
     let declared = detail.image_config.map(|config| config.volumes).unwrap_or_default();
-    // Volumes are where they are.
+    // The volumes are on the other container's server, so default to that server.
     spec.server = spec.server.take().or(detail.view.server);
     if let Some(main) = Arc::make_mut(&mut spec.template).containers.first_mut() {
         let new = theirs.mounts.iter().filter(|mount| !main.mounts.iter().any(|own| own.target == mount.target));

@@ -1,4 +1,4 @@
-//! `run` and `create`: a container is made, from an image that is had first where it is missing.
+//! `roost run` and `roost create`: create a container, after fetching its image if the cluster lacks it.
 
 pub mod create_flags;
 mod links;
@@ -35,8 +35,9 @@ use wire::client::Client;
 
 /// Create and start a container
 ///
-/// Everything behind the image is the command, as in docker. The name may stand before the image instead of behind --name; then flags may
-/// follow the image. With -it the program has this terminal, and Ctrl-P Ctrl-Q detaches from it. The program's exit code is passed through.
+/// As in Docker, everything after the image is the command. You can put the name before the image instead of using --name; flags
+/// may then also follow the image. With -it the container uses this terminal, and Ctrl-P Ctrl-Q detaches from it. The container's
+/// exit code is passed through.
 ///
 /// Example: roost run -d web nginx -p 8080:80
 ///
@@ -47,10 +48,10 @@ use wire::client::Client;
 pub struct RunArgs {
     #[command(flatten)]
     pub subject: PositionalArgs,
-    /// Come back once it runs
+    /// Run the container in the background, and return once it is running
     #[arg(short, long)]
     pub detach: bool,
-    /// Remove it when its program ends
+    /// Remove the container when it exits
     #[arg(long)]
     pub rm: bool,
     #[command(flatten)]
@@ -61,28 +62,28 @@ pub struct RunArgs {
     pub place: PlacementArgs,
     #[command(flatten)]
     pub template: TemplateArgs,
-    /// Wait no longer than this for its image, and for it to run: 5m for the latter when absent
+    /// Maximum time to wait for the image (default: no limit), and for the container to run (default: 5m)
     #[arg(long, value_name = "DURATION")]
     pub timeout: Option<Span>,
-    /// Only say what would change
+    /// Print what would change without changing it
     #[arg(long)]
     pub dry_run: bool,
 }
 
-/// Where a container goes.
+/// The flags that choose a container's server and address.
 #[derive(Args, Clone)]
 pub struct PlacementArgs {
-    /// Server to put it on; chosen when absent
+    /// Server to run the container on (default: chosen automatically)
     #[arg(long)]
     pub server: Option<Name>,
-    /// Address inside that server's subnet, or that of its --network; chosen when absent
+    /// IP address in the subnet of that server, or of the container's --network (default: chosen automatically)
     #[arg(long)]
     pub ip: Option<Ipv4Addr>,
 }
 
 /// Create a container without starting it
 ///
-/// Name, image and command as in roost run.
+/// The name, image and command are given as in roost run.
 ///
 /// Example: roost create s2:c1 debian/bookworm --type system
 #[derive(Args)]
@@ -97,18 +98,19 @@ pub struct CreateArgs {
     pub place: PlacementArgs,
     #[command(flatten)]
     pub template: TemplateArgs,
-    /// Wait no longer than this for its image
+    /// Maximum time to wait for the image
     #[arg(long, value_name = "DURATION")]
     pub timeout: Option<Span>,
-    /// Remove it when its program ends
+    /// Remove the container when it exits
     #[arg(long)]
     pub rm: bool,
-    /// Only say what would change
+    /// Print what would change without changing it
     #[arg(long)]
     pub dry_run: bool,
 }
 
-/// `[server:]name`, with `--server` as the other way to say the same.
+/// Parses `[server:]name`, and combines it with the value of `--server`. Fails if they name different servers. The name is
+/// converted to a valid host name.
 pub fn parse_server_and_name(name: &str, server_flag: Option<Name>) -> Result<(Option<Name>, Name)> {
     let (server, name) = match name.split_once(':') {
         Some((server, name)) => (Some(Name::parse("server", server)?), name),
@@ -127,7 +129,7 @@ pub fn parse_server_and_name(name: &str, server_flag: Option<Name>) -> Result<(O
     Ok((server.or(server_flag), parsed))
 }
 
-/// `roost create`.
+/// Runs `roost create`.
 pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     let subject = args.subject.resolve(client, "create", args.dry_run, &args.making).await?;
     let args = match reordered_command_line("create", &args.subject, &subject) {
@@ -149,7 +151,8 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
-/// The same command with the flags that stood behind its image among the others; None if there were none.
+/// Rebuilds the command line with the flags that followed the image moved in front of it, so that it can be parsed again. Returns
+/// `None` if there were no such flags.
 fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Option<Vec<String>> {
     let head = ["roost", verb].map(str::to_owned);
     let flags = typed.flags.iter().chain(&subject.flags).cloned();
@@ -174,7 +177,8 @@ fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpe
     }
 }
 
-/// With a wished address: in the cluster's network, or in the first of those it is in instead.
+/// Sets the requested address: in the default network, or in the first attached network if the container is only in named
+/// networks.
 fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     match template.attachments.first_mut() {
@@ -184,16 +188,16 @@ fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec 
     spec
 }
 
-/// A container that is asked for.
+/// A request to create a container, with the timeout for fetching its image.
 struct CreateRequest {
     request: ContainerRequest,
-    /// Longest wait for its image.
+    /// The maximum time to wait for the image. `None` means no limit.
     timeout: Option<Span>,
 }
 
-/// Makes it; an image that is not in the cluster is pulled, or made from packages, first.
+/// Creates the container. If the cluster lacks its image, first pulls the image or builds it from packages.
 ///
-/// `fetching` says whether that is under way.
+/// `fetching` is true while the image is being fetched.
 async fn create_container(
     client: &Client,
     CreateRequest { request, timeout }: CreateRequest,
@@ -229,7 +233,7 @@ fn image_timeout_error(image: &str, timeout: Span) -> Error {
     Error::not_placed(format!("image {image} was not there after {timeout}"))
 }
 
-/// `roost run`.
+/// Runs `roost run`.
 pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     if !args.detach && !args.dry_run {
         args.console.check()?;
@@ -262,7 +266,7 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     }
 }
 
-/// What is waited for, how long, and what becomes of it.
+/// The settings for waiting until a new container has started, and for cleaning up if it does not.
 struct StartWatch {
     name: Name,
     remove: bool,
@@ -277,7 +281,8 @@ impl StartWatch {
             .map(|(view, _)| view)
     }
 
-    /// What could not be started: says why, and gives the exit code of that.
+    /// Handles an error while waiting for the start. If the container failed to start, prints the error and returns the matching
+    /// exit code; otherwise returns the error. Removes the container if `--rm` requires it.
     async fn handle_failure(&self, client: &Client, error: Error, attended: bool) -> Result<u8> {
         let refused = foreground::start_failure_code(client, &self.name).await;
         if self.remove && (refused.is_some() || attended) {
@@ -291,7 +296,7 @@ impl StartWatch {
 
 async fn run_detached(client: &Client, wanted: CreateRequest, watch: StartWatch) -> Result<u8> {
     create_container(client, wanted, &Cell::default()).await?;
-    // A program may be quick. As in docker it was started all the same, however soon it is looked at.
+    // As in Docker, a container that exits immediately still counts as started.
     let view = match watch.until(client, progress::started_state).await {
         Ok(view) => view,
         Err(error) => return watch.handle_failure(client, error, false).await,
@@ -309,7 +314,7 @@ async fn run_detached(client: &Client, wanted: CreateRequest, watch: StartWatch)
     output::print(&format!("{}\n", watch.name)).map(|()| 0)
 }
 
-/// In the foreground: whatever ends this command, from the first moment on, ends what it has begun.
+/// Runs a container in the foreground. A signal at any stage, even during creation, also stops or removes the container.
 async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartWatch, console: ConsoleArgs) -> Result<u8> {
     let mut interrupt = Interrupt::listen()?;
     let (name, fetching) = (&watch.name, Cell::default());
@@ -320,14 +325,15 @@ async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartW
         signal = interrupt.next() => Some(signal),
     };
     if let Some(signal) = left {
-        // What is asked for cannot be taken back: if it is made, it goes again. Nothing is made before its image is there.
+        // The create request cannot be cancelled, so wait for it and then clean up. While the image is being fetched, no
+        // container exists yet.
         if !fetching.get() && making.await.is_ok() {
             foreground::abort_run(client, name, watch.remove).await;
         }
         return Ok(signal_exit_code(signal));
     }
     let begun = tokio::select! {
-        // First, since the watching hears Ctrl-C as well.
+        // Check for a signal first, because the progress display also reacts to Ctrl-C.
         biased;
         signal = interrupt.next() => Err(signal),
         begun = watch.until(client, progress::started_state) => Ok(begun),
@@ -343,13 +349,14 @@ async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartW
     let kind = view.as_ref().map(|view| view.kind).unwrap_or_default();
     let came =
         foreground::attach_until_exit(client, ForegroundContainer { name, kind, console: &console }, &mut interrupt).await?;
-    // One that was left runs on, and goes when it has ended.
+    // After a detach the container keeps running. With --rm, the cluster removes it when it exits.
     let Some(view) = view.filter(|_| came.ended) else { return Ok(came.code) };
     let settled = async {
         if watch.remove {
             return wait_until_removed(client, &view, watch.timeout).await;
         }
-        // The next command finds it ended. How it ended is known already, so that nothing fails by this.
+        // Wait until the cluster reports the exit, so that the next command sees it. The exit code is already known, so errors
+        // are ignored.
         let path = format!("{}/{name}?watch=true", path::CONTAINERS);
         let _ =
             progress::wait_until(client, WaitOptions { name: name.as_str(), path: &path, timeout: EXIT_REPORT_TIMEOUT }, |now| {
@@ -366,24 +373,24 @@ async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartW
     Ok(came.code)
 }
 
-/// Longest wait for a container to run, unless somebody says another.
+/// The default for the maximum time to wait for a container to run.
 const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Exit code of who was ended by a signal.
+/// Returns the conventional exit code of a process that was ended by `signal`.
 fn signal_exit_code(signal: i32) -> u8 {
     u8::try_from(128 + signal).unwrap_or(1)
 }
 
-/// Longest wait for the cluster to know that a program has ended.
+/// The maximum time to wait for the cluster to report that a container has exited.
 const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ended, and perhaps started again.
+/// Reports whether the run seen in `then` has ended. A container that has since restarted also counts.
 fn run_ended(then: &ContainerView, now: &ContainerView) -> WaitState {
     let same = now.phase == Some(Phase::Running) && now.started == then.started;
     if same { WaitState::Pending { done: 0, total: 1, message: "ended".to_owned() } } else { WaitState::Reached }
 }
 
-/// Says where it runs.
+/// Prints a container's server and address, with its first published port or its exit code.
 pub async fn print_container_summary(client: &Client, view: &ContainerView) {
     let (Some(server), Some(address)) = (&view.server, view.address) else { return };
     if let Some(code) = view.exit_code.filter(|_| view.pid.is_none()) {

@@ -1,4 +1,4 @@
-//! What `run` and `create` make: a name, an image, and the command.
+//! Splits the positional arguments of `run` and `create` into the container's name, its image and its command.
 
 use crate::{
     command::{
@@ -16,34 +16,35 @@ use api::{
 use clap::Args;
 use wire::client::Client;
 
-/// The words behind the flags.
+/// The positional arguments of `run` and `create`, and `--name`.
 #[derive(Args, Clone)]
 pub struct PositionalArgs {
-    /// [name] image [command...]
+    /// An optional name, the image, and an optional command with its arguments
     #[arg(required = true, value_name = "NAME IMAGE COMMAND")]
     pub words: Vec<String>,
-    /// Its name, instead of one in front of the image; made up when absent
+    /// Name of the container, instead of giving it before the image (default: generated)
     #[arg(long, value_name = "[SERVER:]NAME")]
     pub name: Option<String>,
-    /// The flags as typed, for the case that more of them stand behind the image.
+    /// The flags as typed. They are needed to parse the line again if more flags follow the image.
     #[arg(skip)]
     pub flags: Vec<String>,
 }
 
-/// The same, told apart.
+/// The positional arguments, resolved into name, image and command.
 pub struct Positionals {
-    /// `[server:]name`.
+    /// The container's name, as `[server:]name`.
     pub name: String,
-    /// As typed.
+    /// The image name, as typed.
     pub image: String,
-    /// Program and arguments; none for the image's.
+    /// The program and its arguments. Empty to use the image's command.
     pub command: Vec<String>,
-    /// Flags that stood behind the image.
+    /// The flags that followed the image.
     pub flags: Vec<String>,
 }
 
 impl PositionalArgs {
-    /// Tells name, image and command apart. `verb` is whose flags may stand behind the image, when a name stands before it.
+    /// Resolves the positional arguments into name, image and command. `verb` is the command whose flags may follow the image
+    /// when a name precedes it.
     pub async fn resolve(&self, client: &Client, verb: &str, dry_run: bool, making: &CreateFlags) -> Result<Positionals> {
         let mut words = self.words.iter().cloned();
         let first = words.next().unwrap_or_default();
@@ -52,11 +53,11 @@ impl PositionalArgs {
         if self.name.is_none() && names_a_server(client, &first).await? {
             return parse_with_server(first, &rest, command);
         }
-        // Only behind an image that has a name before it, a flag can be misspelt.
+        // A misspelt flag after the second word suggests `name image`, because flags can follow the image only in that form.
         let slip = rest.get(1).is_some_and(|word| docker::is_mistyped_flag(word, command));
         let form = match &self.name {
             Some(_) => Form::Image,
-            // `run nginx nginx`: either way the image's own program runs, and so it has its name.
+            // `run nginx nginx`: both readings run the image's own program, so treat the first word as the name.
             None if is_name_repeated(&first, &rest, command) => Form::Named,
             None => {
                 let unasked = if making.pull == Some(PullArg::Never) {
@@ -77,7 +78,7 @@ impl PositionalArgs {
     }
 }
 
-/// Splits the words behind the image of a named container into flags and the command. A misspelt flag counts as a flag.
+/// Splits the words after the image of a named container into flags and the command. A misspelt flag counts as a flag.
 fn split_after_image(words: &[String], command: &clap::Command) -> SplitArgs {
     let line = docker::split(words, command, UnknownFlag::AsPositional);
     if line.words.first().is_some_and(|word| docker::is_mistyped_flag(word, command)) {
@@ -87,7 +88,8 @@ fn split_after_image(words: &[String], command: &clap::Command) -> SplitArgs {
     }
 }
 
-/// Whether a word is `server:name` and not `image:tag`. An image that the cluster has, or a tag such as `7` or `latest`, stays an image.
+/// Whether a word is `server:name` and not `image:tag`. It counts as an image if the cluster has that image, or if the tag looks
+/// like `7` or `latest`.
 async fn names_a_server(client: &Client, word: &str) -> Result<bool> {
     let is_name = |name: &str| name.starts_with(|c: char| c.is_ascii_alphabetic()) && name != "latest";
     Ok(word.split_once(':').is_some_and(|(_, name)| is_name(name))
@@ -95,7 +97,7 @@ async fn names_a_server(client: &Client, word: &str) -> Result<bool> {
         && !is_image(client, word).await?)
 }
 
-/// Reads `server:name [flags] image [flags] [command]`.
+/// Parses `server:name [flags] image [flags] [command]`.
 fn parse_with_server(name: String, rest: &[String], command: &clap::Command) -> Result<Positionals> {
     let before = docker::split(rest, command, UnknownFlag::AsFlag);
     let Some((image, behind)) = before.words.split_first() else {
@@ -106,7 +108,7 @@ fn parse_with_server(name: String, rest: &[String], command: &clap::Command) -> 
     Ok(Positionals { name, image: image.clone(), command: words, flags: [before.flags.clone(), flags].concat() })
 }
 
-/// Whether an image has its own name in front, with nothing but flags behind.
+/// Whether the first two words are the same valid container name, and only flags follow.
 fn is_name_repeated(first: &str, rest: &[String], command: &clap::Command) -> bool {
     let Some((image, behind)) = rest.split_first() else { return false };
     image == first
@@ -114,8 +116,8 @@ fn is_name_repeated(first: &str, rest: &[String], command: &clap::Command) -> bo
         && docker::split(behind, command, UnknownFlag::AsPositional).words.is_empty()
 }
 
-/// Which word is the image. When neither is here, a registry is asked for the first, which is then here; or nobody is, and it is taken for
-/// this.
+/// Decides whether the first or the second word is the image. If the cluster has neither, returns `fallback` when that is set,
+/// and otherwise tries to pull them.
 async fn detect_form(client: &Client, first: &str, second: Option<&str>, fallback: Option<Form>) -> Result<Form> {
     let Some(second) = second else { return Ok(Form::Image) };
     let known = [is_image(client, first).await? || !may_be_container_name(client, first).await?, is_image(client, second).await?];
@@ -128,7 +130,7 @@ async fn detect_form(client: &Client, first: &str, second: Option<&str>, fallbac
     })
 }
 
-/// Gets the first word as an image, else the second.
+/// Tries to fetch the first word as an image, then the second, and returns the form that worked.
 async fn detect_form_by_pulling(client: &Client, first: &str, second: &str) -> Result<Form> {
     let no = |image: &str| Error::not_found(format!("no image {image} in this cluster"));
     if image::fetch_missing(client, first, None, no(first)).await.is_ok() {
@@ -141,7 +143,7 @@ async fn detect_form_by_pulling(client: &Client, first: &str, second: &str) -> R
     image::fetch_missing(client, second, None, no(second)).await.map(|()| Form::Named).map_err(neither)
 }
 
-/// What stands before a colon in a container's name is a server.
+/// Whether a word can be a container's name. If it has a colon, the part before it must be a server of the cluster.
 async fn may_be_container_name(client: &Client, text: &str) -> Result<bool> {
     let Some((server, _)) = text.split_once(':') else { return Ok(true) };
     let Ok(server) = Name::parse("server", server) else { return Ok(false) };
@@ -152,7 +154,7 @@ async fn may_be_container_name(client: &Client, text: &str) -> Result<bool> {
 async fn is_image(client: &Client, text: &str) -> Result<bool> {
     let Ok(name) = normalise(text) else { return Ok(false) };
     let image: Option<ImageRecord> = optional(client.get(&format!("{}/{}", path::IMAGES, path::segment(text))).await)?;
-    // By its digest an image is found under another name too, which is meant when it is written out.
+    // The manager may return an image with another name. Accept that only if `text` is a prefix of its digest.
     let is_id = |image: &ImageRecord| image.digest.trim_start_matches("sha256:").starts_with(text.trim_start_matches("sha256:"));
     Ok(image.is_some_and(|image| image.name == name || is_id(&image)))
 }
@@ -165,7 +167,7 @@ fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// A name for a container that was given none: the image's last part and four random hexadecimal digits.
+/// Generates a container name from the last part of the image's name and four random hexadecimal digits.
 fn generate_name(image: &str) -> String {
     let last = image.split('@').next().unwrap_or(image).rsplit('/').next().unwrap_or(image);
     let stem: String = last.split(':').next().unwrap_or(last).chars().filter(char::is_ascii_alphanumeric).take(20).collect();

@@ -1,4 +1,4 @@
-//! `secret key`: the key that secrets are encrypted with.
+//! `roost secret key`: manages the key that encrypts secrets.
 
 use crate::{
     client::change::{Route, apply_change, send_dry_run},
@@ -23,19 +23,23 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Show the key, and check that every secret can be read. The exit code is 1 if one cannot
+    /// Show the encryption key, and check that every secret can be decrypted
+    ///
+    /// The exit code is 1 if a secret cannot be decrypted.
     ///
     /// Example: roost secret key show
     Show {
-        /// How to show it
+        /// Output format
         #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
-    /// Encrypt all secrets with a new key, and delete the old key. Containers notice nothing
+    /// Encrypt all secrets with a new key, and delete the old key
+    ///
+    /// Containers are not affected.
     ///
     /// Example: roost secret key rotate
     Rotate {
-        /// Give up a key that is lost. What it encrypted stays unreadable for ever
+        /// Abandon a lost key. The secrets that it encrypted become permanently unreadable
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -45,22 +49,24 @@ pub enum Command {
     ///
     /// Example: roost secret key passphrase
     Passphrase(PassphraseArgs),
-    /// Recover a lost key with the passphrase. When no key is lost, this only checks the passphrase
+    /// Recover a lost key with the passphrase
+    ///
+    /// If no key is lost, this only checks the passphrase.
     ///
     /// Example: roost secret key recover
     Recover(PassphraseArgs),
 }
 
-/// Where a passphrase comes from.
+/// The arguments of the commands that take the recovery passphrase.
 #[derive(Args)]
 pub struct PassphraseArgs {
-    /// A file with the passphrase, or - for standard input; asked for when absent
+    /// A file with the passphrase, or - for standard input (default: prompt for it)
     pub file: Option<String>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Time between two looks at a rotation.
+/// The poll interval while waiting for a key rotation.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const COLUMNS: &[Column<KeyringView>] = &[
@@ -79,7 +85,7 @@ fn state(view: &KeyringView) -> String {
     }
 }
 
-/// Runs a command about the key.
+/// Runs a `roost secret key` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Show { output } => show(client, output).await,
@@ -159,7 +165,8 @@ async fn recover(client: &Client, args: &PassphraseArgs) -> Result<u8> {
 }
 
 impl PassphraseArgs {
-    /// The end of the line is no part of it, so a passphrase from a file can be typed later.
+    /// Reads the passphrase from the file or standard input, or prompts for it. A trailing newline is removed, so that a
+    /// passphrase from a file can be typed later.
     async fn read(&self, twice: bool) -> Result<Passphrase> {
         if self.file.is_some() || !terminal::is_interactive() {
             return Ok(Passphrase { passphrase: crate::input::passphrase(self.file.as_deref().unwrap_or("-"))? });

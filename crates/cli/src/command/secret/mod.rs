@@ -1,5 +1,6 @@
-//! Secrets: values that only the containers see that are given them. They are read from a file or standard input, never from the command
-//! line, which every user of the machine can see.
+//! `roost secret`: manages secrets, which only the containers that are given them can read.
+//!
+//! A value is read from a file or standard input, never from the command line, which every user of the machine can see.
 
 pub mod key;
 
@@ -20,26 +21,28 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Make a secret of a file, or of standard input, byte by byte
+    /// Create a secret from the exact bytes of a file or of standard input
     ///
     /// Example: roost secret add db-password password.txt
     #[command(alias = "create")]
     Add(ContentArgs),
-    /// Give a secret another value. Containers that have it see the new one at once, and are told as their --on-change says
+    /// Replace the value of a secret
+    ///
+    /// Containers that mount it see the new value immediately, and are notified according to their --on-change setting.
     ///
     /// Example: roost secret set db-password password.txt
     #[command(alias = "update")]
     Set(ContentArgs),
-    /// List secrets; their values are shown to nobody
+    /// List secrets, without their values
     ///
     /// Example: roost secret list
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Show who uses a secret, and since when it has its value
+    /// Show the containers that use a secret, and when it last changed
     ///
     /// Example: roost secret show db-password
     Show(ShowArgs),
-    /// List the versions of a secret that are kept
+    /// List the stored versions of a secret
     ///
     /// Example: roost secret history db-password
     History(HistoryArgs),
@@ -47,7 +50,7 @@ pub enum Command {
     ///
     /// Example: roost secret rollback db-password
     Rollback(RollbackArgs),
-    /// Delete secrets that nothing uses
+    /// Delete secrets that are not in use
     ///
     /// Example: roost secret delete db-password
     #[command(visible_alias = "rm")]
@@ -62,7 +65,7 @@ fn read_secret(args: &ContentArgs) -> Result<Secret> {
     Ok(Secret { value: Some(value), sealed: None })
 }
 
-/// Runs a secret command.
+/// Runs a `roost secret` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => {

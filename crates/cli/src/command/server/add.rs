@@ -1,4 +1,4 @@
-//! `server add`: installs Roost on a machine over SSH and joins it to the cluster.
+//! `roost server add`: installs Roost on a machine over SSH and joins it to the cluster.
 
 use super::{
     check::{self, Machine, MachineArgs},
@@ -28,34 +28,34 @@ use tokio::io::{AsyncRead, empty};
 use tokio_util::io::InspectReader;
 use wire::client::Client;
 
-/// Lifetime of the join token. The join may have to wait for a step of an interrupted run.
+/// The lifetime of the join token. It is long because the join may have to wait for a step of an interrupted run.
 const TOKEN_LIFETIME: Span = Span::seconds(15 * 60);
-/// Time that a new server has to send its first report.
+/// The maximum time to wait for a new server's first report.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two looks for that report.
+/// The poll interval while waiting for the first report.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Install Roost on a machine over SSH and join it to the cluster
 ///
-/// This uses your own ssh with its configuration, as root or as a user with sudo. It checks the machine, shows a plan and asks once.
-/// Run it again to finish an interrupted run, or to upgrade the server to the manager's version.
+/// This uses your own ssh and its configuration, as root or as a user with sudo. It checks the machine, shows a plan and asks for
+/// confirmation once. Run it again to finish an interrupted run, or to upgrade the server to the manager's version.
 ///
 /// Example: roost server add s2 admin@192.168.1.12
 #[derive(Args)]
 pub struct AddArgs {
     #[command(flatten)]
     machine: MachineArgs,
-    /// Address at which other servers reach it; by default the one it connects from
+    /// Address at which other servers reach the new server (default: the address it connects from)
     #[arg(long, value_name = "IP")]
     advertise: Option<IpAddr>,
-    /// Labels for constraints
+    /// Set a server label, for use in placement constraints
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<PairArg>,
     #[command(flatten)]
     consent: ConfirmArgs,
 }
 
-/// `roost server add`.
+/// Runs `roost server add`.
 pub async fn run(client: &Client, args: AddArgs) -> Result<u8> {
     let machine = check::examine(client, &args.machine).await?;
     machine.report_findings(machine.survey.findings())?;
@@ -137,13 +137,14 @@ impl Installation<'_> {
         let token: Token = self.client.send(Method::POST, path::TOKENS, &json!({"valid": TOKEN_LIFETIME, "uses": 1})).await?;
         let joined = self.run_script("join", &flags, token.token.unwrap_or_default().as_bytes()).await;
         if joined.is_err() {
-            // It may be used up already, and it expires anyway.
+            // Revoke the token. Errors are ignored, because it may already be used up and it expires anyway.
             let _ = self.client.send::<_, ChangeSummary>(Method::DELETE, &format!("{}/{}", path::TOKENS, token.id), &()).await;
         }
         joined
     }
 
-    /// The server counts as added when the manager has its report, whatever the scripts said.
+    /// Waits for the server's first report, and then sets its labels. The server counts as added only when the manager has that
+    /// report, even if the scripts succeeded.
     async fn finish(&self) -> Result<()> {
         let name = &self.args.machine.name;
         let late = Error::unreachable(format!("{name} has joined, but the manager has no report from it"));

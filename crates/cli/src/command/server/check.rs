@@ -1,4 +1,4 @@
-//! `server check`: examines a machine over SSH and changes nothing. `server add` starts the same way.
+//! `roost server check`: examines a machine over SSH without changing it. `roost server add` starts with the same checks.
 
 use super::{
     destination::{Destination, SshArgs, SshLogin},
@@ -24,7 +24,7 @@ use clap::Args;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use wire::client::Client;
 
-/// Check over SSH whether a machine can be a server, and change nothing
+/// Check over SSH whether a machine can be a server, without changing it
 ///
 /// The exit code is 1 if there are problems.
 ///
@@ -33,7 +33,7 @@ use wire::client::Client;
 pub struct CheckArgs {
     #[command(flatten)]
     machine: MachineArgs,
-    /// table or json
+    /// Output format
     #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     output: Format,
 }
@@ -46,22 +46,22 @@ pub struct MachineArgs {
     pub address: Option<Destination>,
     #[command(flatten)]
     pub ssh: SshArgs,
-    /// Install this build instead of the manager's own, for a machine of another architecture
+    /// Install this binary instead of the manager's own, for a machine with another architecture
     #[arg(long, value_name = "FILE")]
     pub binary: Option<String>,
-    /// Leave out the packages for system containers, BGP, base images and public registries
+    /// Skip the optional packages for system containers, BGP, base images and public registries
     #[arg(long)]
     pub minimal: bool,
 }
 
-/// A machine that has been examined, and is still connected.
+/// A machine that has been examined, with its SSH connection still open.
 pub struct Machine {
     pub login: SshLogin,
     pub remote: Remote,
     pub survey: Survey,
 }
 
-/// `roost server check`.
+/// Runs `roost server check`.
 pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
     let machine = examine(client, &args.machine).await?;
     let findings = machine.survey.findings();
@@ -76,7 +76,7 @@ pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
 }
 
 impl Machine {
-    /// Prints the warnings, and fails with all problems at once.
+    /// Prints the warnings, and returns one error that lists all problems, if there are any.
     pub fn report_findings(&self, Findings { problems, warnings }: Findings) -> Result<()> {
         warnings.iter().for_each(|warning| message::note(&format!("warning: {warning}")));
         let (at, facts) = (&self.login.destination, &self.survey.facts);
@@ -93,7 +93,7 @@ impl Machine {
     }
 }
 
-/// Connects and gathers the facts.
+/// Connects to the machine over SSH, and gathers its facts and the cluster's.
 pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     let name = args.name.clone();
     let given = args.binary.as_deref().map(describe_binary).transpose()?;
@@ -104,7 +104,7 @@ pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     let manager = client.get::<Installer>(INSTALLER).await?.manager;
     let remote = Remote::open(&login).await?;
     let facts = Facts::gather(&remote, manager).await?;
-    // Asked again, so that both clocks are read at the same time.
+    // Fetch this again, so that the manager's clock is read at about the same time as the machine's.
     let mut cluster: Installer = client.get(INSTALLER).await?;
     cluster.binary = given.unwrap_or(cluster.binary);
     let membership = membership(client, &name, &login, &facts).await?;
@@ -126,7 +126,8 @@ async fn membership(client: &Client, name: &Name, login: &SshLogin, facts: &Fact
     })
 }
 
-/// Whether the manager has a report of this server. Usage comes from reports only.
+/// Whether the server is alive and has sent a report. Memory usage comes only from reports, so a non-zero value shows that one
+/// arrived.
 pub fn has_reported(server: &ServerView) -> bool {
     server.liveness == Liveness::Alive && server.usage.memory.0 > 0
 }
@@ -138,7 +139,8 @@ async fn lookup<T: DeserializeOwned>(client: &Client, list: &str, name: &Name) -
     }
 }
 
-/// Describes a local binary. Its architecture is `e_machine` of its header (elf(5)).
+/// Returns the architecture, digest and size of a local binary. The architecture is the `e_machine` field of its ELF header
+/// (elf(5)).
 fn describe_binary(file: &str) -> Result<Executable> {
     let bytes = std::fs::read(file).map_err(|error| read_error(file, &error))?;
     let arch = match bytes.get(18..20).filter(|_| bytes.starts_with(b"\x7fELF")) {

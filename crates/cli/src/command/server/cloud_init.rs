@@ -1,4 +1,4 @@
-//! User data that makes a new cloud machine join at its first boot, by the same steps as `server add`.
+//! Generates cloud-init user data that joins a new cloud machine at its first boot, with the same steps as `roost server add`.
 
 use super::software::{PACKAGES, STEPS_SCRIPT, UNIT};
 use api::{
@@ -8,11 +8,11 @@ use api::{
 use serde_json::json;
 use wire::{client::Client, join_token::JoinToken};
 
-/// In memory, so that these copies of the token never reach the disk.
+/// The directory for the join files. It is in memory, so that these copies of the token never reach the disk.
 const JOIN_DIR: &str = "/run/roost-join";
 const FIRST_BOOT: &str = concat!(include_str!("prelude.sh"), include_str!("first_boot.sh"));
 
-/// The cloud-config document for a join token.
+/// Returns the cloud-config document that joins a machine with this token.
 pub async fn user_data(client: &Client, token: &str) -> Result<String> {
     let cluster: Installer = client.get(INSTALLER).await?;
     let header = format!("{SECRET_HEADER}: {}\n", token.parse::<JoinToken>()?.secret);

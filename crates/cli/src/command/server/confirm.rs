@@ -1,4 +1,4 @@
-//! Shows a plan and asks once whether to carry it out.
+//! Shows a plan and asks the user once to confirm it.
 
 use crate::{client::change::print_planned_action, command, output::message, parser::flags::DryRunArgs, terminal};
 use api::{Error, Result};
@@ -9,7 +9,7 @@ pub const RESUME_HINT: &str = "run the same command again to continue";
 
 #[derive(Args)]
 pub struct ConfirmArgs {
-    /// Carry out the plan without asking
+    /// Run the plan without asking for confirmation
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub struct ConfirmArgs {
 }
 
 impl ConfirmArgs {
-    /// Runs `work` if the person agrees to the plan. Returns the exit code.
+    /// Prints the plan, and runs `work` if the user confirms it. Returns the exit code.
     pub async fn confirm_and_run(&self, plan: &[String], work: impl Future<Output = Result<()>>) -> Result<u8> {
         if self.change.dry_run {
             return print_planned_action(&plan.join("\n"));
@@ -33,7 +33,7 @@ impl ConfirmArgs {
     }
 }
 
-/// Says which step an error belongs to.
+/// Adds the failed step and the hint on resuming to an error.
 pub fn step_error(step: &str, error: Error) -> Error {
     Error { message: format!("cannot {step}: {}", error.message), ..error }.hint(RESUME_HINT)
 }

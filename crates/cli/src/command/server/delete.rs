@@ -1,4 +1,4 @@
-//! `server delete`: removes a server from the cluster, and undoes what `server add` did to its machine.
+//! `roost server delete`: removes a server from the cluster, and undoes what `roost server add` did to its machine.
 
 use super::{
     check,
@@ -28,19 +28,20 @@ const NO_UNINSTALL_HINT: &str = "to remove it from the cluster without touching 
 
 /// Remove a server from the cluster
 ///
-/// A server that was added over SSH is also uninstalled: its containers, its data, and the files and packages installed for it.
+/// A server that was added over SSH is also uninstalled, which deletes its containers, its data, and the files and packages
+/// installed for Roost.
 ///
 /// Example: roost server delete s3
 #[derive(Args)]
 pub struct DeleteArgs {
-    /// Its name
+    /// Name of the server
     name: Name,
-    /// [user@]host to uninstall it through; by default the address it was added with
+    /// SSH address for uninstalling, as [user@]host (default: the address that the server was added with)
     address: Option<Destination>,
-    /// Also when it has containers or volumes
+    /// Remove the server even if it has containers or volumes
     #[arg(long)]
     force: bool,
-    /// Do not connect to the machine: its files and packages stay
+    /// Do not connect to the machine, and leave its files and packages in place
     #[arg(long, conflicts_with = "address")]
     no_uninstall: bool,
     #[command(flatten)]
@@ -49,7 +50,7 @@ pub struct DeleteArgs {
     consent: ConfirmArgs,
 }
 
-/// `roost server delete`.
+/// Runs `roost server delete`.
 pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
     let server: ServerView = client.get(&server_path(&args.name)).await?;
     let removal = |force: bool| format!("{}?force={force}", server_path(&args.name));
@@ -64,10 +65,10 @@ pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
     let facts = Facts::gather(&remote, client.get::<Installer>(INSTALLER).await?.manager).await?;
     check_can_uninstall(&server, &facts, &login, args.force)?;
     let work = async {
-        // Containers may have arrived while the question was open.
+        // Check again, because containers may have been placed while waiting for confirmation.
         admitted().await?;
         uninstall(&remote).await?;
-        // The record goes last: the next run needs its address if this one is interrupted.
+        // Delete the server's record last: if this run is interrupted, the next one needs the address stored in it.
         apply_change(client, Route::delete(&removal(true)), &(), false).await?;
         message::done(&format!("{} is uninstalled and removed from the cluster", args.name));
         Ok(())
@@ -77,7 +78,8 @@ pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
 
 fn check_can_uninstall(server: &ServerView, facts: &Facts, login: &SshLogin, force: bool) -> Result<()> {
     let name = &server.spec.name;
-    // A machine of no cluster is what an interrupted run leaves, unless the server still reports from elsewhere.
+    // An interrupted run leaves a machine that is in no cluster, so accept that, unless the server is still reporting from
+    // another machine.
     if !facts.is_server(&server.spec) && (facts.has("member") || check::has_reported(server) && !facts.has("receipt")) {
         return Err(Error::conflict(format!("the machine at {} is not server {name}", login.destination)).hint(NO_UNINSTALL_HINT));
     }

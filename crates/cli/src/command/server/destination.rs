@@ -1,17 +1,18 @@
-//! How a machine is reached over SSH, and how the cluster remembers that.
+//! The SSH address and options of a machine, and the server labels in which the cluster stores them.
 
 use api::{Error, Result};
 use clap::Args;
 use std::{collections::BTreeMap, fmt, path::PathBuf, str::FromStr};
 
-/// Labels of a server that was added over SSH.
+/// The label that holds a server's SSH address. The next two hold its port and its pinned host key.
 const ADDRESS_LABEL: &str = "roost.ssh";
 const PORT_LABEL: &str = "roost.ssh-port";
 const HOST_KEY_LABEL: &str = "roost.ssh-host-key";
-/// Length of a SHA-256 digest in base64 without padding.
+/// The length of a SHA-256 digest in base64 without padding.
 const FINGERPRINT_LENGTH: usize = 43;
 
-/// `[user@]host`. It may come from a label and end up in a `ProxyCommand`, so it holds no option and no shell syntax.
+/// An SSH address, `[user@]host`. It may come from a label and end up in a `ProxyCommand`, so parsing rejects options and shell
+/// syntax.
 #[derive(Clone, Debug)]
 pub struct Destination(String);
 
@@ -35,7 +36,7 @@ impl fmt::Display for Destination {
     }
 }
 
-// No doc comment: it would replace the help of the commands that flatten this.
+// This struct has no doc comment, because one would replace the help of the commands that flatten it.
 #[derive(Args, Clone)]
 pub struct SshArgs {
     /// Private key to log in with
@@ -47,7 +48,7 @@ pub struct SshArgs {
     /// Use this file instead of ~/.ssh/config
     #[arg(short = 'F', long, value_name = "FILE")]
     pub ssh_config: Option<PathBuf>,
-    /// Accept only the host key with this fingerprint, whatever known_hosts says
+    /// Accept only the host key with this fingerprint, regardless of known_hosts
     #[arg(long, value_name = "SHA256:…", value_parser = parse_fingerprint)]
     pub host_key: Option<String>,
     /// Read the password for sudo from standard input
@@ -63,14 +64,15 @@ fn parse_fingerprint(text: &str) -> Result<String> {
     Err(Error::usage(format!("{text:?} is not a fingerprint: write SHA256:… as ssh-keygen -l prints it")))
 }
 
-/// A destination with its options.
+/// An SSH destination with its connection options.
 pub struct SshLogin {
     pub destination: Destination,
     pub options: SshArgs,
 }
 
 impl SshLogin {
-    /// The address that was given, else the one in a server's labels. Options that were given win over labels.
+    /// Uses the explicit address if there is one, or else the address in a server's labels. Explicit options override the labels.
+    /// Returns `None` if no address is known.
     pub fn find(explicit: Option<Destination>, mut options: SshArgs, labels: &BTreeMap<String, String>) -> Result<Option<Self>> {
         if let Some(destination) = explicit {
             return Ok(Some(Self { destination, options }));
@@ -83,7 +85,7 @@ impl SshLogin {
         Ok(Some(Self { destination: address.parse()?, options }))
     }
 
-    /// The labels that remember it. Those without a value are to be removed.
+    /// Returns the server labels that store this login. A label with the value `None` must be removed.
     pub fn labels(&self) -> BTreeMap<String, Option<String>> {
         BTreeMap::from([
             (ADDRESS_LABEL.to_owned(), Some(self.destination.to_string())),

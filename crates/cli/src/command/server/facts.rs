@@ -1,4 +1,4 @@
-//! What `facts.sh` found out about a machine.
+//! The facts about a machine that `facts.sh` collects.
 
 use super::{
     remote::Remote,
@@ -8,11 +8,11 @@ use api::{Bytes, Result, cluster::server::ServerSpec, error::sanitise_message};
 use ipnet::Ipv4Net;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Keys and values. A key may come several times.
+/// The key-value pairs that `facts.sh` printed. A key may occur several times.
 pub struct Facts(Vec<(String, String)>);
 
 impl Facts {
-    /// Runs the script.
+    /// Runs `facts.sh` on the machine and parses its output.
     pub async fn gather(remote: &Remote, manager: SocketAddr) -> Result<Self> {
         let mut args = vec![manager.ip().to_string(), manager.port().to_string()];
         args.extend(PACKAGES.iter().map(|package| format!("{}:{}", package.name, package.file)));
@@ -20,43 +20,44 @@ impl Facts {
         Ok(Self::parse(&remote.run(FACTS_SCRIPT, &args, tokio::io::empty()).await?))
     }
 
-    /// Skips whatever the login shell printed.
+    /// Parses the script's output, ignoring anything that the login shell printed.
     pub fn parse(output: &str) -> Self {
         let pairs = output.lines().filter_map(|line| line.split_once("roost-fact ")?.1.split_once(' '));
         Self(pairs.map(|(key, value)| (key.to_owned(), sanitise_message(value))).collect())
     }
 
-    /// All values of a key.
+    /// Returns all values of a key.
     pub fn all(&self, key: &str) -> Vec<&str> {
         self.0.iter().filter(|(found, _)| found == key).map(|(_, value)| value.as_str()).collect()
     }
 
-    /// Whether the key came at all.
+    /// Whether the script printed this key.
     pub fn has(&self, key: &str) -> bool {
         !self.all(key).is_empty()
     }
 
-    /// The first value of a key, or the empty text.
+    /// Returns the first value of a key, or the empty string.
     pub fn text(&self, key: &str) -> &str {
         self.all(key).first().copied().unwrap_or_default()
     }
 
-    /// A size that the script gave in KiB.
+    /// Returns a size that the script printed in KiB.
     pub fn size(&self, key: &str) -> Bytes {
         Bytes(self.text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024))
     }
 
-    /// The receipt's entries of one kind: `file`, or packages to `purge` or `remove`.
+    /// Returns the entries of one kind in the installation receipt: `file`, or packages to `purge` or `remove`.
     pub fn receipt_entries(&self, kind: &str) -> Vec<&str> {
         self.all("receipt").into_iter().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')).collect()
     }
 
-    /// Whether the machine is this server. Names and addresses are reused; keys are not.
+    /// Whether the machine is this server. Compares key fingerprints, because names and addresses can be reused.
     pub fn is_server(&self, server: &ServerSpec) -> bool {
         wire::identity::fingerprint(&self.all("certificate").join("\n")).is_ok_and(|key| key == server.key_fingerprint)
     }
 
-    /// IPv4 routes with their interfaces. The kernel prints addresses in the byte order of the machine, little-endian on ours.
+    /// Returns the machine's IPv4 routes with their interfaces. The kernel prints addresses in host byte order, which is
+    /// little-endian on all supported machines.
     pub fn routes(&self) -> impl Iterator<Item = (&str, Ipv4Net)> {
         let address = |hex: &str| u32::from_str_radix(hex, 16).ok().map(|number| Ipv4Addr::from(number.to_le_bytes()));
         self.all("route").into_iter().filter_map(move |line| {

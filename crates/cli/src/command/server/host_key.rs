@@ -1,4 +1,5 @@
-//! Host keys. ssh checks them; a `KnownHostsCommand` (ssh_config(5)) tells us which key was offered, and vouches for a pinned one.
+//! SSH host key checks. ssh verifies the key itself. A `KnownHostsCommand` (ssh_config(5)) records which key was offered, and
+//! approves a pinned one.
 
 use api::Error;
 use std::{
@@ -7,7 +8,8 @@ use std::{
 };
 use tokio::process::Command;
 
-/// Arguments: the pinned fingerprint, why ssh asks, the host, and the key's type, bytes and fingerprint.
+/// The `KnownHostsCommand` script. Its arguments are the pinned fingerprint, the reason for the lookup, the host, and the key's
+/// type, bytes and fingerprint.
 const SCRIPT: &str = r#"[ "$2" = HOSTNAME ] || exit 0
 echo "$3 $4 $6" >>"$0.offered"
 [ "$6" != "$1" ] || echo "$3 $4 $5"
@@ -17,12 +19,12 @@ echo "$3 $4 $6" >>"$0.offered"
 pub struct HostKey {
     script: PathBuf,
     pinned: Option<String>,
-    /// The person's settings for this host, as `ssh -G` prints them.
+    /// The user's SSH settings for this host, as `ssh -G` prints them.
     settings: String,
 }
 
 impl HostKey {
-    /// Prepares the check in a private folder.
+    /// Writes the script into `folder`, which must be a private directory.
     pub fn new(folder: &Path, pinned: Option<String>, settings: String) -> io::Result<Self> {
         let script = folder.join("host-key");
         fs::write(&script, SCRIPT)?;
@@ -33,7 +35,7 @@ impl HostKey {
         self.settings.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '))
     }
 
-    /// Options for ssh. They never weaken the person's settings.
+    /// Returns the ssh options for the check. They never weaken the user's own settings.
     pub fn options(&self) -> Vec<String> {
         let strict = self.pinned.is_some() || self.setting("stricthostkeychecking") == Some("true");
         let mut options = vec![format!("StrictHostKeyChecking={}", if strict { "yes" } else { "accept-new" })];
@@ -49,7 +51,7 @@ impl HostKey {
         options
     }
 
-    /// After a failed login: the error, if the machine offered none of the expected keys.
+    /// Returns an error if the machine offered none of the expected keys. Call this after a failed login.
     pub async fn mismatch_error(&self) -> Option<Error> {
         let text = fs::read_to_string(self.script.with_extension("offered")).ok()?;
         let offered: Vec<[&str; 3]> =
@@ -57,7 +59,7 @@ impl HostKey {
         let [host, kind, first] = *offered.first()?;
         let expected = match &self.pinned {
             Some(pinned) => vec![(pinned.clone(), "pinned")],
-            // known_hosts holds the signer of a certificate, not its key.
+            // For a host certificate, known_hosts holds the signer's key and not the host's, so there is nothing to compare.
             None if kind.contains("-cert-") => return None,
             None => self.known_fingerprints(host).await,
         };
@@ -70,7 +72,7 @@ impl HostKey {
         Some(error.detail(format!("offered  {first} ({kind})")).hint(hint))
     }
 
-    /// The host's fingerprints in the known_hosts files, each with its file.
+    /// Returns the host's fingerprints from the known_hosts files, each with its file.
     async fn known_fingerprints(&self, host: &str) -> Vec<(String, &str)> {
         let mut known = Vec::new();
         let lists = ["userknownhostsfile", "globalknownhostsfile"].map(|key| self.setting(key).unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Servers: added, listed, drained, changed, removed.
+//! `roost server`: adds, lists, drains, changes and removes servers.
 
 mod add;
 mod check;
@@ -46,11 +46,11 @@ pub enum ServerCommand {
     #[command(visible_alias = "ls")]
     List(ListArgs),
     Show(ShowArgs),
-    /// Move a server's instances away, and give it no new ones
+    /// Move a server's job instances to other servers, and place no new ones on it
     ///
     /// Example: roost server drain s2
     Drain(DrainArgs),
-    /// Let a server take instances again
+    /// Allow instances to be placed on a drained server again
     ///
     /// Example: roost server undrain s2
     Undrain(DrainArgs),
@@ -65,17 +65,17 @@ pub enum ServerCommand {
 /// Example: roost server show s2
 #[derive(Args)]
 pub struct ShowArgs {
-    /// Its name
+    /// Name of the server
     pub name: Name,
-    /// Output format; table is text for people
+    /// Output format; table is human-readable text
     #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-/// Which server, and how long it is waited for.
+/// The arguments of `roost server drain` and `roost server undrain`.
 #[derive(Args)]
 pub struct DrainArgs {
-    /// Its name
+    /// Name of the server
     pub name: Name,
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -86,21 +86,21 @@ pub struct DrainArgs {
 /// Example: roost server set s2 disk=ssd
 #[derive(Args)]
 pub struct SetArgs {
-    /// Its name
+    /// Name of the server
     pub name: Name,
-    /// Labels
+    /// The labels to set
     #[arg(required = true, value_name = "KEY=VALUE")]
     pub labels: Vec<PairArg>,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Set the addresses of a server's containers
+/// Set the subnet of a server's containers
 ///
 /// Example: roost server set-subnet s1 10.0.4.0/24
 #[derive(Args)]
 pub struct SetSubnetArgs {
-    /// [server] subnet; without a server, the one this is typed on
+    /// The server and the subnet; with only a subnet, the server is this machine
     #[arg(required = true, num_args = 1..=2)]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -145,7 +145,7 @@ fn server_path(name: &Name) -> String {
     format!("{}/{name}", path::SERVERS)
 }
 
-/// Runs a server command.
+/// Runs a `roost server` subcommand.
 pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
     match command {
         ServerCommand::List(args) => resource::print_list(client, path::SERVERS, COLUMNS, &args).await.map(|()| 0),
@@ -162,7 +162,7 @@ pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
     }
 }
 
-/// Drops the work on Ctrl-C, which closes its SSH connection and removes its temporary files.
+/// Runs `work`, and drops it on Ctrl-C, which closes its SSH connection and removes its temporary files.
 async fn resumable(work: impl Future<Output = Result<u8>>) -> Result<u8> {
     let mut interrupt = crate::terminal::interrupt::Interrupt::listen()?;
     tokio::select! {
@@ -209,7 +209,7 @@ async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
     Ok(0)
 }
 
-/// So many are named of those that are waited for.
+/// The maximum number of remaining instances that the progress line of a drain names.
 const MAX_NAMES_SHOWN: usize = 3;
 
 fn format_remaining(names: &[&str]) -> String {
@@ -218,7 +218,7 @@ fn format_remaining(names: &[&str]) -> String {
     if more == 0 { format!("{some} still there") } else { format!("{some} and {more} more still there") }
 }
 
-/// Until somebody lets the server take instances again.
+/// Waits until another client undrains the server, and returns the error with which the drain then ends.
 async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
     let watch = format!("{}?watch=true", server_path(name));
     let mut seen = client.lines::<ServerView>(Method::GET, &watch, None, &[]).await?;
@@ -257,7 +257,7 @@ async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {
     apply_change(client, Route::patch(&server_path(&name)), &serde_json::json!({ "subnet": subnet }), args.change.dry_run).await
 }
 
-/// The server whose host name is this machine's, else the only one there is.
+/// Returns the server whose name is this machine's host name, or else the cluster's only server.
 async fn this_server(client: &Client) -> Result<Name> {
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
     let host = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();

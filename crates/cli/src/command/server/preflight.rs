@@ -1,4 +1,4 @@
-//! Decides whether a machine can be a server, and which steps make it one. Pure.
+//! Decides whether a machine can be a server, and which installation steps it needs. Performs no I/O.
 
 use super::{
     facts::Facts,
@@ -7,13 +7,14 @@ use super::{
 use api::{Bytes, Name, cluster::install::Installer, network::dataplane, path, resource::NetworkType};
 use serde::Serialize;
 
-/// Oldest kernel that has the system calls Roost needs, and the oldest that is tested.
+/// The oldest kernel that has the system calls Roost needs. `KERNEL_TESTED` is the oldest that is tested.
 const KERNEL_MIN: [u32; 2] = [5, 10];
 const KERNEL_TESTED: [u32; 2] = [6, 1];
-/// Room for the agent and a first container.
+/// The minimum memory for the agent and a first container. `DISK_MIN` is the minimum free disk space.
 const MEMORY_MIN: Bytes = Bytes(200 << 20);
 const DISK_MIN: Bytes = Bytes(500 << 20);
-/// Clock offsets in seconds: one that confuses logs, and one that shows the clock is not synchronised at all.
+/// The clock offset, in seconds, above which logs become confusing. Above `CLOCK_MAX`, the clock counts as not synchronised at
+/// all.
 const CLOCK_WARNING: u64 = 2;
 const CLOCK_MAX: u64 = 30;
 
@@ -22,30 +23,30 @@ const CLOCK_MAX: u64 = 30;
 pub enum Membership {
     /// The name is free.
     New,
-    /// The manager recorded a join, but the machine did not keep the answer.
+    /// The manager recorded a join, but the machine did not store the response.
     HalfJoined,
-    /// The machine is this server, and its agent is silent.
+    /// The machine is this server, but its agent is not reporting.
     Silent,
-    /// The machine is this server, and it reports.
+    /// The machine is this server, and its agent is reporting.
     Up,
-    /// Something else has the name.
+    /// Another server, job or container has the name.
     Taken,
 }
 
-/// Everything that the decisions depend on.
+/// All inputs of the preflight checks and of the installation plan.
 pub struct Survey {
     pub name: Name,
     pub cluster: Installer,
     pub facts: Facts,
     pub membership: Membership,
-    /// Leave optional packages out.
+    /// Whether to skip optional packages.
     pub minimal: bool,
 }
 
 /// The outcome of the checks.
 #[derive(Default, Serialize)]
 pub struct Findings {
-    /// Each of these stops the installation.
+    /// The problems that prevent the installation.
     pub problems: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -60,7 +61,7 @@ impl Findings {
     }
 }
 
-/// One change of the installation.
+/// One step of the installation.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Mask(Vec<&'static str>),
@@ -79,7 +80,7 @@ impl Survey {
         for check in [Self::kernel, Self::resources, Self::software, Self::cluster, Self::firewalls] {
             check(self, &mut found);
         }
-        // On a member, the ports and routes are Roost's own.
+        // Skip this on a cluster member, where Roost itself uses these ports and routes.
         if !self.facts.has("member") {
             self.conflicts(&mut found);
         }
@@ -162,7 +163,7 @@ impl Survey {
             found.problem(used, format!("port {port}/{protocol} is in use: stop the program that has it"));
         }
         let range = self.cluster.range;
-        // Routes of length 0 and 1 are default routes, the latter those of VPNs.
+        // Routes with prefix length 0 or 1 are default routes; VPNs use length 1.
         for (interface, route) in self.facts.routes().filter(|(_, route)| route.prefix_len() > 1) {
             let text = format!("the route {route} on {interface} overlaps the containers' range {range}");
             found.warning(route != range && route.contains(&range), &text);
@@ -170,7 +171,8 @@ impl Survey {
         }
     }
 
-    /// A package or a person put this file there, so it is not ours to replace.
+    /// Whether `file` exists but is not in Roost's receipt. A package or an administrator installed it, so Roost must not replace
+    /// it.
     fn is_foreign(&self, fact: &str, file: &str) -> bool {
         self.facts.has(fact) && !self.facts.receipt_entries("file").contains(&file)
     }
@@ -188,7 +190,8 @@ impl Survey {
         wanted.filter(|package| !self.facts.all("package").contains(&package.name))
     }
 
-    /// The steps that are still to do. They follow from the facts alone, so the next run finishes an interrupted one.
+    /// Returns the remaining installation steps. They depend only on the machine's current facts, so a new run completes an
+    /// interrupted one.
     pub fn steps(&self) -> Vec<Step> {
         let missing: Vec<_> = self.missing_packages().filter(|_| self.facts.has("apt")).collect();
         let services: Vec<_> = missing.iter().flat_map(|package| package.services).copied().collect();
@@ -204,7 +207,7 @@ impl Survey {
         steps.into_iter().filter_map(|(needed, step)| needed.then_some(step)).collect()
     }
 
-    /// A step as a line of the plan.
+    /// Describes a step as one line of the plan.
     pub fn describe(&self, step: &Step) -> String {
         let restart = if self.facts.has("member") && self.facts.has("systemd") { " and restart the agent" } else { "" };
         match step {
@@ -227,7 +230,7 @@ mod tests {
     const GOOD: &str = "system Linux;arch x86_64;kernel 6.1.0-9;memory 999999;free-state 999999;free-binary 999;systemd ;\
                         cgroup cpu;cgroup memory;cgroup pids;manager yes;clock 1000;package nftables;route eth0 00000000 00000000";
 
-    /// A good machine, with these facts in front of its own.
+    /// Returns the survey of a suitable machine. The `facts` come first, so they override its defaults.
     fn survey(facts: &str, membership: Membership) -> Survey {
         let output: String = facts.split(';').chain(GOOD.split(';')).map(|fact| format!("noise roost-fact {fact}\n")).collect();
         let cluster = Installer {

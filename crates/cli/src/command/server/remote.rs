@@ -1,6 +1,7 @@
 //! Runs scripts as root on another machine.
 //!
-//! The login shell sees only constant text that sh, csh and fish read alike. Password, script, arguments and data go by standard input.
+//! The login shell sees only constant text that sh, csh and fish interpret alike. The password, script, arguments and data go
+//! through standard input.
 
 use super::{
     destination::SshLogin,
@@ -11,21 +12,24 @@ use api::{Error, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 
-/// Separates what is ours from what comes before: a password that sudo did not read, or the noise of a login shell.
+/// The line that marks the start of Roost's own input and output. Anything before it is skipped: a password that sudo did not
+/// read, or output of the login shell.
 const MARK: &str = "roost-script";
-/// Reads the mark, the script in base64, and one argument a line up to an empty line. The script gets the rest.
+/// The remote command. It reads the marker, the script in base64, and one argument per line up to an empty line. The script gets
+/// the rest of the input.
 const LOADER: &str = concat!(
     r#"/bin/sh -c 'until [ "$mark" = roost-script ]; do read -r mark || exit; done; echo $mark >&2; read -r script; "#,
     r#"while IFS= read -r word || exit; [ -n "$word" ]; do set -- "$@" "$word"; done; "#,
     r#"script=$(echo "$script" | base64 -d) && eval "$script"'"#,
 );
 const SUDO: &str = "sudo -n";
-/// `-k`: cached credentials would hide a wrong password until they expire.
+/// The sudo command that reads a password. It uses `-k`, because cached credentials would hide a wrong password until they
+/// expire.
 const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p ''";
 /// The exit code of ssh when the connection fails.
 const SSH_CONNECTION_FAILED: i32 = 255;
 
-/// Root's access to a machine.
+/// An SSH connection that runs scripts as root, directly or through sudo.
 pub struct Remote {
     connection: Connection,
     name: String,
@@ -34,7 +38,7 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Logs in and finds the way to become root. Asks for a password at most once.
+    /// Logs in and determines how to become root. Prompts for a sudo password at most once.
     pub async fn open(login: &SshLogin) -> Result<Self> {
         let (connection, name) = (Connection::open(login).await?, login.destination.to_string());
         let mut remote = Self { sudo: if connection.is_root { "" } else { SUDO }, connection, name, password: String::new() };
@@ -51,7 +55,8 @@ impl Remote {
         }
     }
 
-    /// What sudo says against us. It gets the password alone, because it would take further lines for further attempts.
+    /// Tests sudo, and returns its error output if it refuses. Only the password is sent, because sudo would treat further lines
+    /// as further attempts.
     async fn test_sudo(&self) -> Result<Option<String>> {
         let output = self.connection.run(&format!("{} /bin/sh -c :", self.sudo), self.password.as_bytes()).await?;
         if output.status.code() == Some(SSH_CONNECTION_FAILED) {

@@ -1,25 +1,26 @@
-//! What is installed on a server, and the scripts that install it.
+//! The packages and files that are installed on a server, and the scripts that install them.
 
 use api::{cluster::install::Installer, resource::NetworkType};
 use sha2::{Digest as _, Sha256};
 
-/// The read-only script that prints facts.
+/// The read-only script that prints a machine's facts.
 pub const FACTS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("facts.sh"));
-/// The script that carries out one step.
+/// The script that runs one installation step.
 pub const STEPS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("steps.sh"));
-/// The systemd unit.
+/// The contents of Roost's systemd unit.
 pub const UNIT: &str = include_str!("../../../../../dist/roost.service");
-/// Where the steps put the unit.
+/// The path at which the systemd unit is installed.
 pub const UNIT_PATH: &str = "/etc/systemd/system/roost.service";
-/// Where the steps put the binary.
+/// The path at which the binary is installed.
 pub const BINARY_PATH: &str = "/usr/local/bin/roost";
 
 /// A Debian package that servers use.
 pub struct Package {
     pub name: &'static str,
-    /// A program or path that shows it is there, on any distribution.
+    /// A program or path whose presence shows that the package is installed, on any distribution.
     pub file: &'static str,
-    /// Services that Debian would start. nftables flushes all rules, lxc-net takes 10.0.3.0/24, and bird takes the BGP port.
+    /// The services that Debian would start on installation, and that must be masked: nftables flushes all rules, lxc-net takes
+    /// 10.0.3.0/24, and bird takes the BGP port.
     pub services: &'static [&'static str],
     need: Need,
 }
@@ -30,7 +31,7 @@ enum Need {
     Optional,
 }
 
-/// All of them.
+/// All packages that Roost installs on a server.
 pub const PACKAGES: &[Package] = &[
     Package { name: "nftables", file: "nft", services: &["nftables.service"], need: Need::Always },
     Package { name: "ca-certificates", file: "/etc/ssl/certs/ca-certificates.crt", services: &[], need: Need::Optional },
@@ -47,7 +48,7 @@ pub const PACKAGES: &[Package] = &[
 ];
 
 impl Package {
-    /// Whether a server of this cluster runs no container without it.
+    /// Whether a server of this cluster needs the package to run any container.
     pub fn is_required(&self, cluster: &Installer) -> bool {
         match self.need {
             Need::Always => true,
@@ -57,7 +58,7 @@ impl Package {
     }
 }
 
-/// A digest as `sha256sum` prints it.
+/// Returns the SHA-256 digest in hex, as `sha256sum` prints it.
 pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }

@@ -1,4 +1,5 @@
-//! One master connection made by the person's own `ssh`, so that their configuration, jump hosts, agent and security keys apply.
+//! One multiplexed SSH connection, opened with the user's own `ssh` so that their configuration, jump hosts, agent and security
+//! keys apply.
 
 use super::{destination::SshLogin, host_key::HostKey};
 use crate::{input::read_error, terminal};
@@ -14,7 +15,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-/// These override settings meant for interactive logins. The agent is never forwarded.
+/// The ssh options that override settings meant for interactive logins. The SSH agent is never forwarded.
 const OPTIONS: &[&str] = &[
     "ControlMaster=yes",
     "ControlPersist=no",
@@ -29,27 +30,29 @@ const OPTIONS: &[&str] = &[
     "FingerprintHash=sha256",
     "LogLevel=ERROR",
 ];
-/// The master's own command. It ends with its input, so the connection closes even when this process is killed.
+/// The command that keeps the master connection open. It exits when its input closes, so the connection ends even if this process
+/// is killed.
 const MASTER_COMMAND: &str = "exec /bin/sh -c 'echo; echo roost-uid $(id -u); read line'";
-/// A server offers one host key in each connection, and a pinned fingerprint may be that of another type.
+/// The host key types to try in turn. A server offers one key per connection, and a pinned fingerprint may belong to another
+/// type.
 const KEY_TYPES: [&str; 3] = ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512"];
-/// Most bytes that a login may print before the command runs.
+/// The maximum number of bytes that a login may print before the command runs.
 const MAX_BANNER_BYTES: u64 = 1 << 20;
-/// Most lines of another program's output in an error.
+/// The maximum number of lines of another program's output to include in an error.
 const MAX_QUOTED_LINES: usize = 10;
 
-/// An open connection. Dropping it closes it.
+/// An open SSH master connection, which is closed on drop.
 pub struct Connection {
     _master: Child,
     folder: tempfile::TempDir,
-    /// The login is root's.
+    /// Whether the logged-in user is root.
     pub is_root: bool,
 }
 
 impl Connection {
-    /// Logs in.
+    /// Logs in and starts the master connection.
     pub async fn open(login: &SshLogin) -> Result<Self> {
-        // Not in TMPDIR: the path of a socket has at most 104 bytes.
+        // Use /tmp instead of TMPDIR, because a socket's path is limited to 104 bytes.
         let private = fs::Permissions::from_mode(0o700);
         let folder = tempfile::Builder::new().prefix("roost-ssh-").permissions(private).tempdir_in("/tmp").map_err(ssh_error)?;
         let key = HostKey::new(folder.path(), login.options.host_key.clone(), settings(login).await?).map_err(ssh_error)?;
@@ -72,7 +75,7 @@ impl Connection {
         Err(refusal.unwrap_or_else(|| login_error(login)))
     }
 
-    /// Has the login shell run a command, and feeds it `input`.
+    /// Runs a command in the login shell, with `input` as its standard input.
     pub async fn run(&self, command: &str, mut input: impl AsyncRead + Unpin) -> Result<Output> {
         let mut ssh = Command::new("ssh");
         // When the master is gone, ssh would connect by itself. The ProxyCommand makes it fail instead.
@@ -96,14 +99,14 @@ fn ssh(login: &SshLogin) -> Command {
         ssh.arg("-F").arg(file);
     }
     if let Some(file) = &login.options.identity {
-        // An agent with many keys would use up the server's attempts before this one is tried.
+        // Use only this key: an agent with many keys would exhaust the server's login attempts before this one is tried.
         ssh.arg("-oIdentitiesOnly=yes").arg("-i").arg(file);
     }
     ssh.args(login.options.port.map(|port| format!("-p{port}"))).kill_on_drop(true);
     ssh
 }
 
-/// The person's settings for this host.
+/// Returns the user's SSH settings for this host, as `ssh -G` prints them.
 async fn settings(login: &SshLogin) -> Result<String> {
     for file in login.options.identity.iter().chain(&login.options.ssh_config) {
         fs::metadata(file).map_err(|error| read_error(&file.display().to_string(), &error))?;
@@ -125,7 +128,8 @@ fn spawn_master(login: &SshLogin, folder: &Path, options: Vec<String>) -> io::Re
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(fs::File::create(folder.join("log"))?).spawn()
 }
 
-/// Whether the login is root's; or, if the command never ran, what the machine printed instead.
+/// Reads the master's first output, and returns whether the logged-in user is root. If the command never ran, `Err` holds what
+/// the machine printed instead.
 async fn read_greeting(master: &mut Child) -> Result<bool, String> {
     let mut lines = BufReader::new(master.stdout.as_mut().ok_or_else(String::new)?.take(MAX_BANNER_BYTES)).split(b'\n');
     let mut banner = String::new();

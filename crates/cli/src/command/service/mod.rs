@@ -1,4 +1,4 @@
-//! Services that containers and jobs offer to others, and checks of them.
+//! `roost service` and `roost check`: register services for discovery, and add health checks to them.
 
 mod probe;
 
@@ -21,40 +21,40 @@ use wire::client::Client;
 pub enum ServiceCommand {
     Add(AddArgs),
     Publish(PublishArgs),
-    /// Withdraw a service that was published by its address
+    /// Deregister an external service
     ///
     /// Example: roost service unpublish minio
     Unpublish {
-        /// The service
+        /// Name of the service
         service: Name,
     },
-    /// List services with their checks, and whether others are led to them
+    /// List services with their checks and their state
     ///
     /// Example: roost service list, roost service list c1
     #[command(visible_alias = "ls")]
     List(ServiceListArgs),
-    /// Withdraw a service of a container or job; all of them, when none is named
+    /// Deregister one or all services of a container or job
     ///
     /// Example: roost service delete c1 wordpress
     #[command(visible_alias = "rm")]
     Delete {
-        /// [server:]container, or a job
+        /// The container, as [server:]name, or a job
         target: String,
-        /// The service
+        /// Name of the service (default: all services)
         service: Option<Name>,
         #[command(flatten)]
         change: DryRunArgs,
     },
 }
 
-/// Make a service outside of the cluster's containers known to all endpoints
+/// Register an external service, which does not run in a container, with all endpoints
 ///
 /// Example: roost service publish minio 10.0.7.10:9000
 #[derive(Args)]
 pub struct PublishArgs {
-    /// The name that others find it under
+    /// The name under which clients find the service
     pub service: Name,
-    /// Where it is
+    /// The service's address and port
     #[arg(value_name = "HOST:PORT")]
     pub address: HostPortArg,
     /// Attach a tag, which may be any text; can be repeated
@@ -62,18 +62,19 @@ pub struct PublishArgs {
     pub tag: Vec<String>,
 }
 
-/// Offer a service of a container or job: others find it by name while it runs and is well
+/// Register a service of a container or job
 ///
-/// Several may offer one service. Its name then leads to each in turn.
+/// Clients find the service by name while the container runs and is healthy. If several containers offer the same service, its
+/// name resolves to each in turn.
 ///
 /// Example: roost service add c1 wordpress 80
 #[derive(Args)]
 pub struct AddArgs {
-    /// [server:]container, or a job
+    /// The container, as [server:]name, or a job
     pub target: String,
-    /// The name that others find it under
+    /// The name under which clients find the service
     pub service: Name,
-    /// The port that it is served at
+    /// The port that the service listens on
     pub port: PortNumberArg,
     /// Attach a tag, which may be any text, such as a Traefik rule; can be repeated
     #[arg(short, long, value_name = "TEXT")]
@@ -82,10 +83,10 @@ pub struct AddArgs {
     pub change: DryRunArgs,
 }
 
-/// Whose are to be listed.
+/// The arguments of `roost service list` and `roost check list`.
 #[derive(Args)]
 pub struct ServiceListArgs {
-    /// Only those of this container or job
+    /// List only the entries of this container or job
     pub target: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
@@ -95,46 +96,49 @@ pub struct ServiceListArgs {
 pub enum CheckCommand {
     Add(CheckArgs),
     Publish(PublishCheckArgs),
-    /// Remove a check that was published by its address
+    /// Remove an external check
     ///
     /// Example: roost check unpublish minio-check
     Unpublish {
-        /// The check
+        /// Name of the check
         check: Name,
     },
-    /// List checks, and how they went last
+    /// List checks with their latest results
     ///
     /// Example: roost check list c1
     #[command(visible_alias = "ls")]
     List(ServiceListArgs),
-    /// Remove a check
+    /// Remove a check from a container or job
     ///
     /// Example: roost check delete c1 mycheck
     #[command(visible_alias = "rm")]
     Delete {
-        /// [server:]container, or a job
+        /// The container, as [server:]name, or a job
         target: String,
-        /// The check
+        /// Name of the check
         check: Name,
         #[command(flatten)]
         change: DryRunArgs,
     },
 }
 
-/// Check a container or job: while a check fails, nobody is led to its services
+/// Add a health check to a container or job
+///
+/// While a check fails, discovery does not send clients to the container's services.
 ///
 /// Example: roost check add c1 mycheck tcp 80, roost check add c1 mycheck http mywordpress.org
 #[derive(Args)]
 pub struct CheckArgs {
-    /// [server:]container, or a job
+    /// The container, as [server:]name, or a job
     pub target: String,
-    /// The name of the check
+    /// Name of the check
     pub check: Name,
-    /// What is tried
+    /// The type of check
     pub kind: CheckKind,
-    /// A port; for http a URL (http or https), a host name or a path; for grpc PORT or PORT/SERVICE; for command a command line in quotes
+    /// The target: a port; for http a URL (http or https), a host name or a path; for grpc PORT or PORT/SERVICE; for command a
+    /// command line in quotes
     pub what: String,
-    /// For http: status codes that pass. Default: 200 to 399
+    /// For http: the status codes that pass (default: 200 to 399)
     #[arg(long, value_name = "CODE", value_delimiter = ',')]
     pub status: Vec<u16>,
     /// For http: text that the body must contain
@@ -142,49 +146,50 @@ pub struct CheckArgs {
     pub body: Option<String>,
     #[command(flatten)]
     pub request: RequestArgs,
-    /// Time between two tries
+    /// Interval between two probes
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     pub interval: Span,
-    /// Time a try may take
+    /// Timeout for one probe
     #[arg(long, value_name = "DURATION", default_value = "3s")]
     pub timeout: Span,
-    /// Failures in a row after which it fails
+    /// Number of consecutive failed probes after which the check fails
     #[arg(long, value_name = "COUNT", default_value = "1")]
     pub retries: u32,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Have all endpoints check something outside of the cluster's containers. While it fails, nobody is led to services at its address
+/// Add a check of an external address, which all endpoints run
+///
+/// While the check fails, discovery does not send clients to the services at that address.
 ///
 /// Example: roost check publish minio-check tcp 10.0.7.10:9000
 #[derive(Args)]
 pub struct PublishCheckArgs {
-    /// The name of the check
+    /// Name of the check
     pub check: Name,
-    /// What is tried
+    /// The type of check
     pub kind: CheckKind,
-    /// Where: an address with its port; for http also a URL; for grpc also HOST:PORT/SERVICE
+    /// The address and port to check; for http also a URL; for grpc also HOST:PORT/SERVICE
     #[arg(value_name = "HOST:PORT")]
     pub target: String,
     #[command(flatten)]
     pub request: RequestArgs,
     #[command(flatten)]
     pub verify: VerifyArgs,
-    /// Time between two tries. Default: 5s
+    /// Interval between two probes (default: 5s)
     #[arg(long, value_name = "DURATION")]
     pub interval: Option<Span>,
-    /// Time a try may take. Default: 3s
+    /// Timeout for one probe (default: 3s)
     #[arg(long, value_name = "DURATION")]
     pub timeout: Option<Span>,
 }
 
-/// Where something outside of the cluster's containers is.
+/// The `HOST:PORT` of an external service or check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPortArg {
-    /// An address or a host name.
+    /// An IP address or a host name.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 
@@ -198,16 +203,16 @@ impl FromStr for HostPortArg {
     }
 }
 
-/// What a check tries.
+/// The types of health checks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum CheckKind {
     /// A TCP connection to a port
     Tcp,
-    /// A request that is answered with status 200 to 399
+    /// An HTTP request that returns status 200 to 399
     Http,
     /// An http check that connects with TLS
     Https,
-    /// A request of the gRPC health protocol that is answered with SERVING
+    /// A gRPC health request that returns SERVING
     Grpc,
     /// A command in the container that exits with 0
     Command,
@@ -224,7 +229,7 @@ const COLUMNS: &[Column<ServiceView>] = &[
     wide("TAGS", |row| row.tags.join(", ")),
 ];
 
-/// What a check tries, as it is typed.
+/// Formats a probe in the syntax of `roost check add`.
 fn format_probe(probe: &Probe) -> String {
     match probe {
         Probe::Tcp(port) => format!("tcp {port}"),
@@ -242,7 +247,7 @@ fn format_probe(probe: &Probe) -> String {
     }
 }
 
-/// Runs a command about services.
+/// Runs a `roost service` subcommand.
 pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
     match command {
         ServiceCommand::Add(args) => {
@@ -257,7 +262,7 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
             .await
         }
         ServiceCommand::Unpublish { service } => withdraw(client, ServiceKind::Service, &service).await,
-        // `roost service list` shows all there is to know; a container's are only its services.
+        // Without a target, list both services and checks. With one, list only its services.
         ServiceCommand::List(args) => {
             let kind = args.target.is_some().then_some(ServiceKind::Service);
             list(client, args, kind).await
@@ -268,7 +273,7 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
     }
 }
 
-/// Runs a command about checks.
+/// Runs a `roost check` subcommand.
 pub async fn run_check(client: &Client, command: CheckCommand) -> Result<u8> {
     match command {
         CheckCommand::Add(args) => {
@@ -310,7 +315,7 @@ async fn list(client: &Client, args: ServiceListArgs, kind: Option<ServiceKind>)
     output::list(all, COLUMNS, &args.list).map(|()| 0)
 }
 
-/// A job's name means each of its instances.
+/// Whether a row belongs to the container or job `name`. A job's name matches all of its instances.
 fn belongs_to(row: &ServiceView, name: &str) -> bool {
     let container = row.container.as_deref().unwrap_or_default();
     container == name || container.split_once('/').is_some_and(|(job, _)| job == name)

@@ -1,4 +1,4 @@
-//! Reads the target and the flags of `check add` and `check publish`.
+//! Parses the target and the flags of `roost check add` and `roost check publish`.
 
 use super::{CheckArgs, CheckKind, HostPortArg, PublishCheckArgs};
 use crate::parser::values::PortNumberArg;
@@ -10,13 +10,13 @@ use api::{
 use clap::Args;
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// What a check sends.
+/// The flags for the request that a check sends.
 #[derive(Args)]
 pub struct RequestArgs {
     /// For http: a header to send
     #[arg(short = 'H', long, value_name = "NAME: VALUE")]
     header: Vec<String>,
-    /// For http: the request method. Default: GET, or POST with --data
+    /// For http: the request method (default: GET, or POST with --data)
     #[arg(short = 'X', long, value_name = "METHOD")]
     method: Option<String>,
     /// For http: the request body to send
@@ -27,10 +27,10 @@ pub struct RequestArgs {
     tls: bool,
 }
 
-/// How a published check verifies the server's certificate.
+/// The flags for how an external check verifies the server's certificate.
 #[derive(Args)]
 pub struct VerifyArgs {
-    /// Accept every certificate
+    /// Do not verify the server's certificate
     #[arg(long)]
     tls_skip_verify: bool,
     /// Expect this name in the certificate instead of the host
@@ -90,7 +90,8 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The request of `check publish`: `tcp 10.0.7.10:9000`, `http https://10.0.7.10/up`, `grpc 10.0.7.10:50051/shop.Cart`.
+/// Builds the request of `roost check publish` from a target such as `tcp 10.0.7.10:9000`, `http https://10.0.7.10/up` or
+/// `grpc 10.0.7.10:50051/shop.Cart`.
 pub fn external_check_request(args: PublishCheckArgs) -> Result<PublishRequest> {
     let target = Target::parse(&args.target, args.kind, args.request.tls)?;
     let has_port = target.authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
@@ -118,7 +119,7 @@ pub fn external_check_request(args: PublishCheckArgs) -> Result<PublishRequest> 
     Ok(PublishRequest { name: args.check, host: place.host, port: place.port, check: Some(check), tags: Vec::new(), options })
 }
 
-/// The probe of `check add`, with the flags that only HTTP has.
+/// Builds the probe of `roost check add`. Fails if an HTTP-only flag is used with another type of check.
 pub fn probe_from_args(args: &CheckArgs) -> Result<Probe> {
     let asked = HttpOptions { status: args.status.clone(), body: args.body.clone(), ..args.request.http_options()? };
     let mut probe = parse_probe(args.kind, &args.what, args.request.tls)?;
@@ -130,7 +131,8 @@ pub fn probe_from_args(args: &CheckArgs) -> Result<Probe> {
     Ok(probe)
 }
 
-/// Reads a target such as `80`, `http://wiki.example:8080/up`, `wiki.example` or `/up`. Port 0 stands for the port of the service.
+/// Parses a target such as `80`, `http://wiki.example:8080/up`, `wiki.example` or `/up`. Port 0 in the result means the service's
+/// port.
 fn parse_probe(kind: CheckKind, what: &str, tls: bool) -> Result<Probe> {
     match kind {
         CheckKind::Tcp | CheckKind::Command if tls => Err(Error::usage("--tls is for checks of the kinds http and grpc")),

@@ -10,10 +10,11 @@ use clap::Arg;
 use std::collections::BTreeMap;
 use wire::client::Client;
 
-/// The value of a second word that is left out. An empty value would be refused, as it is for every argument.
+/// The placeholder for an omitted second argument. The empty string cannot be used, because empty arguments are rejected.
 const ABSENT: &str = "(absent)";
 
-/// Makes the words behind the first optional: without a web server, each comes one place earlier. [`complete`] checks them.
+/// Makes the `url` argument optional, because without a web server each argument comes one position earlier. [`resolve_args`]
+/// checks them later.
 pub fn make_url_optional(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "url" => arg.required(false).default_value(ABSENT).hide_default_value(true),
@@ -21,7 +22,7 @@ pub fn make_url_optional(arg: Arg) -> Arg {
     }
 }
 
-/// The value of the web server until [`complete`] has chosen one.
+/// Returns the placeholder name that is used until [`resolve_args`] has chosen the web server.
 pub fn placeholder_name() -> Name {
     match Name::parse("web server", "unchosen") {
         Ok(name) => name,
@@ -29,12 +30,13 @@ pub fn placeholder_name() -> Name {
     }
 }
 
-/// The web server that the first word names. None: the word is a URL, which always has a dot, in ASCII or not.
+/// Parses the first argument as a web server's name. Returns `None` if it is a URL, which always has a dot, a slash or a
+/// non-ASCII character.
 fn parse_webserver_name(word: &str) -> Result<Option<Name>> {
     if word.contains(['.', '/']) || !word.is_ascii() { Ok(None) } else { Name::parse("web server", word).map(Some) }
 }
 
-/// All web servers.
+/// Fetches the specs of all web servers.
 pub async fn webservers(client: &Client) -> Result<BTreeMap<Name, Webserver>> {
     let records = resource::fetch_all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
     Ok(records
@@ -42,7 +44,7 @@ pub async fn webservers(client: &Client) -> Result<BTreeMap<Name, Webserver>> {
         .collect())
 }
 
-/// The only web server that has the host of a URL. None: no web server has it.
+/// Returns the web server that has the URL's host name, if any. Fails if several have it.
 fn find_by_host(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Option<Name>> {
     let (host, _) = split_url(url);
     let having: Vec<&Name> = all.iter().filter(|(_, spec)| spec.sites.contains_key(&host)).map(|(name, _)| name).collect();
@@ -52,7 +54,7 @@ fn find_by_host(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Option<Nam
     Ok(having.first().map(|name| (*name).clone()))
 }
 
-/// The web server for a site that is added: the one that has its host, else the only one.
+/// Chooses the web server for a new site: the one that has its host name, or else the only one.
 fn choose(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Name> {
     match find_by_host(all, url)?.or_else(|| all.keys().next().filter(|_| all.len() == 1).cloned()) {
         Some(name) => Ok(name),
@@ -61,7 +63,7 @@ fn choose(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Name> {
     }
 }
 
-/// Puts the words of `site add` into their fields, and chooses the web server if none is named.
+/// Moves the positional arguments of `site add` into the right fields, and chooses the web server if none is named.
 pub async fn resolve_args(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
     if args.url == ABSENT {
         args.url.clear();
@@ -83,7 +85,7 @@ pub async fn resolve_args(client: &Client, mut args: SiteArgs) -> Result<SiteArg
     Ok(args)
 }
 
-/// The URLs of `site delete`, by the web server that has them.
+/// Groups the URLs of `site delete` by the web server that has them.
 pub async fn group_by_webserver(client: &Client, first: String, rest: Vec<String>) -> Result<BTreeMap<Name, Vec<String>>> {
     if let Some(name) = parse_webserver_name(&first)? {
         if rest.is_empty() {

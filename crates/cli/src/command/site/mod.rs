@@ -1,4 +1,4 @@
-//! Sites of web servers.
+//! `roost site`: manages the sites of web servers.
 
 mod lookup;
 
@@ -31,7 +31,7 @@ pub enum Command {
     /// Example: roost site list
     #[command(visible_alias = "ls")]
     List {
-        /// Only the sites of this web server
+        /// List only the sites of this web server
         webserver: Option<Name>,
         #[command(flatten)]
         list: ListArgs,
@@ -41,19 +41,19 @@ pub enum Command {
     /// Example: roost site delete nginx1 blog.example.org
     #[command(visible_alias = "rm", override_usage = "roost site delete [OPTIONS] [WEBSERVER] <URLS>...")]
     Delete {
-        /// The web server, which may be left out if only one has each host name
+        /// The web server; optional if each host name is on only one
         webserver: String,
-        /// Their host names. With a path, only that path is removed
+        /// Host names of the sites. With a path, only that path is removed
         urls: Vec<String>,
         #[command(flatten)]
         change: DryRunArgs,
     },
 }
 
-/// Publish an app at a host name, or at a path of it, on a web server
+/// Serve an app at a host name, or at a path below it, on a web server
 ///
-/// With a certificate it is served by HTTPS at port 443, and port 80 redirects there. Certificates, limits and users hold for the whole
-/// host name, and stay when a later command leaves them out. Web sockets need no flag.
+/// With a certificate, the site is served over HTTPS on port 443, and port 80 redirects there. Certificates, limits and users
+/// apply to the whole host name, and are kept when a later command omits them. WebSockets work without a flag.
 ///
 /// Example: roost site add nginx1 blog.example.org wordpress.app:80 --acme me@example.org
 ///
@@ -63,38 +63,39 @@ pub enum Command {
 #[derive(Args)]
 #[command(mut_args(lookup::make_url_optional), override_usage = "roost site add [OPTIONS] [WEBSERVER] <URL> [HOST:PORT]")]
 pub struct SiteArgs {
-    /// The web server, which may be left out if there is only one, or only one has the host name
+    /// The web server; optional if there is only one, or if only one has the host name
     #[arg(value_name = "WEBSERVER")]
     pub first: String,
-    /// The web server that was named or found.
+    /// The web server, as named by the user or chosen by `lookup::resolve_args`.
     #[arg(skip = lookup::placeholder_name())]
     pub webserver: Name,
-    /// The host name, perhaps with a path, which the backend gets unless --strip-prefix removes it
+    /// The host name, optionally with a path, which is passed to the backend unless --strip-prefix is given
     pub url: String,
-    /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT; https://, grpc:// or grpcs:// may come first
+    /// The backend: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT, with an optional
+    /// https://, grpc:// or grpcs:// prefix
     #[arg(value_name = "HOST:PORT")]
     pub backend: Option<String>,
-    /// Answer with a permanent redirect to a URL or a /path instead. A URL without a path keeps the path of the request
+    /// Redirect permanently to a URL or a /path instead of using a backend. A URL without a path keeps the request's path
     #[arg(long, value_name = "URL", conflicts_with = "backend")]
     #[arg(value_parser = certificates::ascii_url)]
     pub redirect: Option<String>,
-    /// Replace the backend of a site that is there
+    /// Replace the backend of an existing site
     #[arg(long)]
     pub replace: bool,
     #[command(flatten)]
     pub missing: crate::resource::put::MissingArgs,
     #[command(flatten)]
     pub https: HttpsArgs,
-    /// Largest body of a request, as in 10M. Default, or 0: no limit
+    /// Maximum size of a request body, such as 10M; 0 means unlimited, the default
     #[arg(long, value_name = "SIZE")]
     pub max_body: Option<Bytes>,
-    /// Requests a second from one client address; further ones get status 429. Default, or 0: no limit
+    /// Maximum requests per second from one client address, above which requests get status 429; 0 means unlimited, the default
     #[arg(long, value_name = "COUNT")]
     pub rate: Option<u16>,
-    /// Ask for a password: a file with lines USER:HASH, as htpasswd or `openssl passwd -6` make them; none to ask no longer
+    /// Require a password: a file of USER:HASH lines from htpasswd or `openssl passwd -6`; none turns this off
     #[arg(long, value_name = "FILE")]
     pub auth: Option<String>,
-    /// Remove the site's path from each request, as a / behind the backend does
+    /// Remove the site's path from each request; same as a trailing / on the backend
     #[arg(long, conflicts_with = "redirect")]
     pub strip_prefix: bool,
     #[command(flatten)]
@@ -103,13 +104,13 @@ pub struct SiteArgs {
     pub change: DryRunArgs,
 }
 
-/// A site, or one of its paths, in a list.
+/// A row of `roost site list`: a site, or one of its paths.
 #[derive(Serialize)]
 struct Row {
     url: String,
     backend: String,
     https: bool,
-    /// Only in the list of all web servers.
+    /// The site's web server. Set only when the sites of all web servers are listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     webserver: Option<Name>,
 }
@@ -120,7 +121,7 @@ const COLUMNS: &[Column<Row>] = &[
     column("WEBSERVER", |row| output::or_dash(row.webserver.as_ref())),
 ];
 
-/// Runs a command about sites.
+/// Runs a `roost site` subcommand.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add_site(client, &lookup::resolve_args(client, *args).await?).await,
@@ -160,14 +161,15 @@ const fn is_secure(site: &Site) -> bool {
     site.tls.is_some() || site.acme.is_some()
 }
 
-/// The host name and the path of a URL. The path has no slash at its end.
+/// Splits a URL into its ASCII host name and its path, without a trailing slash.
 pub fn split_url(url: &str) -> (String, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     (wire::certificates::site::ascii_host(host), path.trim_end_matches('/'))
 }
 
-/// Fills in the present backend if the command has none, as when it renews a certificate. None: the site or path is new.
+/// Returns `requested` with the site's current backend if the command names none, as when it renews a certificate. Returns `None`
+/// if there is no such backend because the site or path is new.
 fn with_current_backend(requested: &Site, site: &Site, path: &str) -> Option<Site> {
     let backend = match path {
         _ if !requested.backend.is_empty() => &requested.backend,
@@ -209,7 +211,7 @@ async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
         is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
         let site = spec.sites.entry(host.clone()).or_default();
         let asked = with_current_backend(&asked, site, path).ok_or_else(|| missing_backend_error(name, &host, path))?;
-        // Who gives a site its first certificate publishes it anew, at another port.
+        // A site's first certificate moves it to another port, so it counts as a new site and may have another backend.
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
         let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
         let before = std::mem::replace(place, asked.backend.clone());
@@ -254,7 +256,8 @@ fn is_same_place(one: &str, other: &str) -> bool {
     one == other || one.parse::<Backend>().is_ok_and(|one| other.parse::<Backend>().is_ok_and(|other| one == other))
 }
 
-/// The addresses of the service that a backend names. To go from one of them to the name changes nothing for the site.
+/// Returns the addresses of the service that a `NAME.consul` backend refers to. Replacing one of them with the name does not
+/// count as a change of backend.
 async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>> {
     let Some((service, _)) = backend.split_once(".consul:") else { return Ok(Vec::new()) };
     let all: Vec<ServiceView> = client.get(path::SERVICES).await?;
@@ -262,7 +265,7 @@ async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>
 }
 
 impl SiteArgs {
-    /// What the flags ask for.
+    /// Builds the site settings that the flags request.
     fn site(&self, host: &str) -> Result<Site> {
         validate::check(Site::default().front(host).validate())?;
         Ok(Site {
@@ -277,7 +280,7 @@ impl SiteArgs {
         })
     }
 
-    /// Writes `--strip-prefix` into the backend, as the path that replaces the site's.
+    /// Applies `--strip-prefix` by giving the backend a path, which then replaces the site's path in requests.
     fn apply_strip_prefix(&self, mut requested: Site, path: &str) -> Result<Site> {
         if self.strip_prefix {
             if path.is_empty() {
@@ -292,14 +295,14 @@ impl SiteArgs {
         Ok(requested)
     }
 
-    /// Puts the HTTP options that were given into a site, or into one of its paths.
+    /// Applies the HTTP option flags to a site, or to one of its paths.
     fn merge_options(&self, site: &mut Site, path: &str) -> Result<()> {
         self.http.apply(if path.is_empty() { &mut site.http } else { site.path_http.entry(path.to_owned()).or_default() })?;
         site.path_http.retain(|_, options| !options.is_empty());
         Ok(())
     }
 
-    /// Puts the settings that were given into a site.
+    /// Copies the settings that were given as flags from `requested` into `site`.
     fn merge(&self, requested: &Site, site: &mut Site) {
         if is_secure(requested) {
             // The old certificate is served until the CA has issued one.

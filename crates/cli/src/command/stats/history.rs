@@ -1,4 +1,4 @@
-//! `stats --since`: what was used lately. Of one container in steps of time, of several in a line each. Pure, but for asking and printing.
+//! `roost stats --since`: the usage history, as time buckets for one container or as one summary line each for several.
 
 use crate::{
     output::{self, Column, Format, ListArgs, column, or_dash},
@@ -10,20 +10,20 @@ use serde::Serialize;
 use std::{collections::BTreeMap, io::IsTerminal};
 use wire::client::Client;
 
-/// Steps of time that people are used to, in minutes.
+/// The bucket lengths to choose from, in minutes.
 const BUCKET_MINUTES: [u64; 7] = [1, 2, 5, 10, 15, 30, 60];
-/// Lines of a table that is seen at a glance; fewer where the terminal has no place for them.
+/// The maximum number of rows in the bucket table. A small terminal lowers the limit.
 const MAX_ROWS: u16 = 20;
-/// Lines of a terminal that the steps leave alone: headings, what was typed, what comes next.
+/// The terminal lines reserved for the heading, the command line and the next prompt.
 const RESERVED_LINES: u16 = 4;
-/// Columns that all but names and bars need.
+/// The terminal width needed by all columns except the names and the bars.
 const RESERVED_WIDTH: usize = 46;
-/// Fewest and most bars.
+/// The minimum and maximum number of bars in a sparkline.
 const BAR_COUNT_RANGE: (usize, usize) = (8, 48);
-/// Height of all bars together at least, in thousandths of a core: who idles has no mountains.
+/// The minimum full-scale value of a sparkline, in thousandths of a core. It keeps an idle container's bars low.
 const MIN_SCALE_MILLICORES: u64 = 100;
 
-/// Least, mean and most.
+/// The minimum, mean and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 struct Range {
     least: u64,
@@ -47,13 +47,13 @@ impl Range {
     }
 }
 
-/// Thousandths of a core as people read them.
+/// Formats thousandths of a core as a percentage.
 #[allow(clippy::cast_precision_loss, reason = "nobody has so many cores")]
 fn percent(milli: u64) -> String {
     format!("{:.1}%", milli as f64 / 10.0)
 }
 
-/// One container's line.
+/// The summary row of one container.
 #[derive(Serialize)]
 struct SummaryRow {
     #[serde(flatten)]
@@ -76,7 +76,7 @@ const SUMMARY_COLUMNS: &[Column<SummaryRow>] = &[
     column("CPU-BARS", |line| line.bars.clone()),
 ];
 
-/// A step of time of one container.
+/// One container's usage in one time bucket.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Bucket {
     from: Timestamp,
@@ -94,20 +94,20 @@ const BUCKET_COLUMNS: &[Column<Bucket>] = &[
     column("MEMORY-MOST", |step| Bytes(step.memory.most).to_string()),
 ];
 
-/// The time of day.
+/// Formats a timestamp as the time of day, `HH:MM`.
 fn format_time_of_day(at: Timestamp, zone: &TimeZone) -> String {
     let at = i64::try_from(at.0).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
     or_dash(at.map(|at| zone.to_datetime(at).strftime("%H:%M")))
 }
 
-/// The shortest step with which so long a time fits into so many lines.
+/// Returns the shortest bucket length with which the period `over` fits into `lines` rows.
 fn bucket_length(over: Span, lines: u64) -> Span {
     let steps = BUCKET_MINUTES.map(|minutes| Span::seconds(minutes * 60));
     let fits = |step: &Span| over.0 / step.0 + 2 <= lines;
     steps.into_iter().find(fits).unwrap_or(Span::seconds(3_600))
 }
 
-/// Samples put together by steps that begin at full minutes, as clocks show them.
+/// Groups samples into buckets of length `step`, aligned to the clock.
 fn group_into_buckets(samples: &[Sample], step: Span) -> Vec<Bucket> {
     let mut parts: BTreeMap<u64, Vec<Sample>> = BTreeMap::new();
     for sample in samples {
@@ -119,13 +119,13 @@ fn group_into_buckets(samples: &[Sample], step: Span) -> Vec<Bucket> {
     parts.into_iter().filter_map(whole).collect()
 }
 
-/// The processor time of each part of a time as the height of a block; a blank where nothing is known.
+/// Draws a sparkline of the mean CPU usage in `count` equal parts of a period. A part without samples is blank.
 fn sparkline(samples: &[Sample], from: Timestamp, to: Timestamp, count: usize) -> String {
     const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let long = to.since(from).0.max(1);
     let mut parts = vec![Vec::new(); count];
     for sample in samples {
-        // The last one is at the very end.
+        // A sample at exactly `to` belongs to the last part.
         let part = (sample.at.since(from).0.saturating_mul(count as u64) / long).min(count.saturating_sub(1) as u64);
         if let Some(part) = usize::try_from(part).ok().and_then(|part| parts.get_mut(part)) {
             part.push(u64::from(sample.cpu_milli));
@@ -138,7 +138,7 @@ fn sparkline(samples: &[Sample], from: Timestamp, to: Timestamp, count: usize) -
     text.trim_end().to_owned()
 }
 
-/// A line for each, with bars if the terminal is so wide.
+/// Builds one summary row per container. Adds a sparkline if the terminal's width, `columns`, is known.
 fn summary_rows(all: Vec<StatsView>, columns: Option<usize>) -> Vec<SummaryRow> {
     let longest = |text: fn(&StatsView) -> usize| all.iter().map(text).max().unwrap_or(0);
     let names = longest(|view| view.name.len()) + longest(|view| view.server.as_str().len()).max(6);
@@ -153,13 +153,13 @@ fn summary_rows(all: Vec<StatsView>, columns: Option<usize>) -> Vec<SummaryRow> 
     all.into_iter().map(line).collect()
 }
 
-/// What these containers used since then; all, when none is named.
+/// Fetches the usage history of the named containers, or of all containers if `names` is empty.
 pub async fn fetch_history(client: &Client, names: &[String], since: Timestamp) -> Result<Vec<StatsView>> {
     let names = if names.is_empty() { String::new() } else { format!("&names={}", path::segment(&names.join(","))) };
     client.get(&format!("{}?since={}{names}", path::STATS, since.0)).await
 }
 
-/// Prints it: one container in steps, unless it is for programs.
+/// Prints the history: time buckets for a single container in a tabular format, and otherwise one summary per container.
 pub fn print_history(all: Vec<StatsView>, args: &ListArgs) -> Result<()> {
     let terminal = std::io::stdout().is_terminal();
     let (columns, rows) = terminal::size();
@@ -186,10 +186,10 @@ mod tests {
     use api::{Name, report::InstanceStats};
 
     const MINUTE: u64 = 60_000;
-    /// Ten minutes to some hour.
+    /// A timestamp ten minutes before a full hour.
     const START: u64 = 1_700_002_200_000;
 
-    /// One each 15 s, from so many minutes after the start on.
+    /// Returns one sample every 15 seconds, starting `minute` minutes after [`START`].
     fn samples(minute: u64, cpu: &[u32]) -> Vec<Sample> {
         let sample = |(n, cpu): (usize, &u32)| Sample {
             at: Timestamp(START + minute * MINUTE + n as u64 * 15_000),

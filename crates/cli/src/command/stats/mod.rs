@@ -1,4 +1,4 @@
-//! `stats` and `top`: use of resources.
+//! `roost stats` and `roost top`: show the resource usage of containers.
 
 mod history;
 mod select;
@@ -19,26 +19,26 @@ use wire::client::Client;
 
 /// Show the CPU, memory and network use of containers and jobs
 ///
-/// The CPU is measured over half a second. A job stands for all of its instances.
+/// CPU usage is measured over half a second. A job's name selects all of its instances.
 ///
 /// Example: roost stats web --since 1h
 #[derive(Args)]
 pub struct StatsArgs {
-    /// Only these containers, jobs, or servers written as s2:
+    /// Show only these containers, jobs, or servers written as s2:
     pub names: Vec<String>,
-    /// Those that do not run as well, which use nothing
+    /// Also show containers that are not running
     #[arg(short, long)]
     pub all: bool,
-    /// What was used since then, instead of now: 1h, 2026-01-31T08:00:00Z. Two hours are remembered, while the agent runs
+    /// Show the usage history since this time, such as 1h or 2026-01-31T08:00:00Z. Agents keep two hours of history in memory
     #[arg(long, value_name = "TIME", conflicts_with_all = ["all", "format", "watch"])]
     pub since: Option<TimeArg>,
-    /// Once, which it is unless --watch says otherwise
+    /// Print once; this is the default unless --watch is given
     #[arg(long)]
     pub no_stream: bool,
-    /// Leave nothing out; nothing ever is
+    /// Accepted for Docker compatibility; the output is never truncated
     #[arg(long)]
     pub no_trunc: bool,
-    /// A Go template for each: '{{.Name}} {{.CPUPerc}} {{.MemUsage}}', json
+    /// Format each container with a Go template: '{{.Name}} {{.CPUPerc}} {{.MemUsage}}', json
     #[arg(long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub struct StatsArgs {
 /// Example: roost top
 #[derive(Args)]
 pub struct TopArgs {
-    /// Show so many times; for ever on a terminal, once otherwise, when absent
+    /// Number of updates to show (default: unlimited on a terminal, otherwise 1)
     #[arg(short = 'n', long)]
     pub times: Option<u32>,
     /// Sort by cpu or memory
@@ -58,9 +58,9 @@ pub struct TopArgs {
     pub by: String,
 }
 
-/// Time over which processor use is measured.
+/// The period over which CPU usage is measured.
 const CPU_WINDOW: Duration = Duration::from_millis(500);
-/// Time between two screens of `top`.
+/// The pause between two updates of `top`.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
@@ -87,7 +87,7 @@ fn cpu_seconds(row: &Row) -> String {
     format!("{:.2}", row.now.stats.cpu_micros as f64 / 1e6)
 }
 
-/// Two looks, a window apart: use of the processor is the difference.
+/// Fetches the statistics twice, [`CPU_WINDOW`] apart, and computes CPU usage from the difference.
 async fn measure(client: &Client) -> Result<Vec<Row>> {
     let before: Vec<StatsView> = client.get(path::STATS).await?;
     tokio::time::sleep(CPU_WINDOW).await;
@@ -101,7 +101,8 @@ async fn measure(client: &Client) -> Result<Vec<Row>> {
     Ok(after.into_iter().map(row).collect())
 }
 
-/// Containers that do not run. One without a place has no server that could say so.
+/// Returns rows with zero usage for the containers that are not running. Unplaced containers are omitted, because they have no
+/// server.
 async fn stopped_rows(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
     let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     all.retain(|container| !running.iter().any(|row| row.now.name == container.name));
@@ -114,7 +115,7 @@ async fn stopped_rows(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
     Ok(all.into_iter().filter_map(row).collect())
 }
 
-/// Share of one core between two looks.
+/// Returns the CPU usage between two samples, as a percentage of one core.
 #[allow(clippy::cast_precision_loss)]
 fn cpu_usage_percent(earlier: &StatsView, now: &StatsView) -> f64 {
     let micros = now.stats.cpu_micros.saturating_sub(earlier.stats.cpu_micros) as f64;
@@ -122,7 +123,7 @@ fn cpu_usage_percent(earlier: &StatsView, now: &StatsView) -> f64 {
     micros / millis / 10.0
 }
 
-/// One as templates know it.
+/// A container's usage, with the fields that `--format` templates use.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TemplateRow {
@@ -141,7 +142,7 @@ struct TemplateRow {
     server: String,
 }
 
-/// What stands above columns that are not called like their field.
+/// The table headings that differ from their field names.
 const HEADINGS: &[(&str, &str)] = &[
     ("ID", "CONTAINER ID"),
     ("CPUPerc", "CPU %"),
@@ -170,7 +171,7 @@ impl TemplateRow {
     }
 }
 
-/// `roost stats`.
+/// Runs `roost stats`.
 pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     if let Some(TimeArg(since)) = args.since {
         let names = if args.names.is_empty() { Vec::new() } else { select::containers(client, &args.names).await? };
@@ -202,7 +203,7 @@ pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     }
 }
 
-/// `roost top`.
+/// Runs `roost top`.
 pub async fn top(client: &Client, args: TopArgs) -> Result<()> {
     let terminal = std::io::stdout().is_terminal();
     let mut left = args.times.unwrap_or(if terminal { u32::MAX } else { 1 });

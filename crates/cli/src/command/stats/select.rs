@@ -4,7 +4,7 @@ use crate::command::ls;
 use api::{Result, path, view::ContainerView};
 use wire::client::Client;
 
-/// The names of the containers that these arguments mean. Fails if one of them names nothing.
+/// Returns the names of the containers that the arguments select. Fails if an argument names nothing.
 pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<String>> {
     let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let mut names = Vec::new();
@@ -14,7 +14,8 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
         if names.len() > before {
             continue;
         }
-        // A server or job may exist without containers. The manager knows other names of a container, and words the error.
+        // A server or job may exist without containers. Otherwise ask the manager, which resolves a container's other names and
+        // provides the error message.
         let segment = path::segment(argument);
         if argument.ends_with(':') {
             ls::resolve_server(client, Some(argument)).await?;

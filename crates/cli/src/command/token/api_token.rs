@@ -1,4 +1,4 @@
-//! `token create --role`: tokens for the API.
+//! `roost token create --role`: creates tokens for the API.
 
 use crate::{
     client::change::print_planned_action,
@@ -18,31 +18,31 @@ use wire::client::Client;
 
 #[derive(Args)]
 pub struct BearerArgs {
-    /// For the API, with this role: admin, read, metrics or deploy:<job>
+    /// Create an API token with this role: admin, read, metrics or deploy:<job>
     #[arg(long, conflicts_with_all = ["uses", "registry", "cloud_init"])]
     role: Option<Role>,
-    /// Print the link that adds a context, instead of the bare token
+    /// Print a link for adding a context, instead of the bare token
     #[arg(long, requires = "role")]
     link: bool,
-    /// Who or what uses it
+    /// A description of the token's purpose or owner
     #[arg(long, requires = "role", value_name = "TEXT")]
     description: Option<String>,
-    /// A further address at which its user reaches the manager; it goes into the link and the manager's certificate
+    /// An additional address at which clients reach the manager; it is added to the link and to the manager's certificate
     #[arg(long = "address", requires = "role", value_name = "HOST[:PORT]")]
     addresses: Vec<ApiAddress>,
-    /// Where a deploy role may push; team/<job>* when absent
+    /// Repositories that a deploy role may push to (default: team/<job>*)
     #[arg(long = "repository", requires = "role", value_name = "NAME[*]")]
     repositories: Vec<String>,
 }
 
 impl BearerArgs {
-    /// Whether an API token is asked for.
+    /// Whether the flags request an API token.
     pub const fn is_requested(&self) -> bool {
         self.role.is_some()
     }
 }
 
-/// Makes the token and prints it.
+/// Creates an API token and prints it.
 pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_run: bool) -> Result<u8> {
     let BearerArgs { role, link, description, addresses, repositories } = args;
     let role = role.ok_or_else(|| Error::usage("an API token needs --role"))?;
@@ -57,12 +57,12 @@ pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_
     message::note(&format!("token {}   role {}   expires {}   it is shown only once", token.id, grant.role, token.expires));
     if let Role::Deploy(job) = &grant.role {
         message::note(&format!("  it may push to {}", made.grant.repositories.join(", ")));
-        // No error: a job's first image is pushed before the job exists.
+        // This is only a note, because a job's first image is pushed before the job exists.
         if client.get::<IgnoredAny>(&format!("{}/{job}", path::JOBS)).await.is_err_and(|error| error.kind == Kind::NotFound) {
             message::note(&format!("  there is no job {job} yet"));
         }
     }
-    // Not in the log of a script.
+    // The link contains the token, so print it only on a terminal and not into a script's log.
     if !link && std::io::stdout().is_terminal() && std::io::stderr().is_terminal() {
         message::note(&format!("  on another machine: roost context add {line}"));
     }

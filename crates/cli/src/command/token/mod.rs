@@ -1,4 +1,4 @@
-//! Tokens: those servers join with, those of the registry, and those of the API.
+//! `roost token`: manages join tokens, registry tokens and API tokens.
 
 mod api_token;
 
@@ -15,7 +15,7 @@ use wire::client::Client;
 #[derive(Subcommand)]
 pub enum TokenCommand {
     Create(CreateArgs),
-    /// List tokens; their secrets are not kept
+    /// List tokens, without their secrets, which are not stored
     ///
     /// Example: roost token list
     #[command(visible_alias = "ls")]
@@ -25,33 +25,33 @@ pub enum TokenCommand {
     /// Example: roost token revoke 1f2e3d4c5b6a
     #[command(visible_alias = "rm")]
     Revoke {
-        /// As in the list
+        /// The token's ID, as shown in the list
         id: String,
         #[command(flatten)]
         change: DryRunArgs,
     },
 }
 
-/// Make a token and print it: one that servers join with, one for the registry, or one for the API
+/// Create and print a token for joining servers, for the registry, or for the API
 ///
 /// For a laptop, a pipeline or Prometheus: roost token create --role read --expires 30d --link
 ///
-/// The registry takes it as password of any user: roost token create --registry --push | docker login -u token --password-stdin
-/// 127.0.0.1:7445
+/// The registry accepts the token as the password of any user: roost token create --registry --push | docker login -u token
+/// --password-stdin 127.0.0.1:7445
 ///
 /// Example: roost join $(roost token create)
 #[derive(Args)]
 pub struct CreateArgs {
-    /// How long it is good for; 24h when absent, 90d for the API, a year for the registry
+    /// Lifetime of the token (default: 24h for joining, 90d for the API, a year for the registry)
     #[arg(long, visible_alias = "expires", value_name = "DURATION")]
     pub valid: Option<Span>,
-    /// How many servers may use it
+    /// Number of servers that may join with the token
     #[arg(long, default_value_t = 1)]
     pub uses: u32,
-    /// For the cluster's registry, to pull
+    /// Create a token for pulling from the cluster's registry
     #[arg(long, conflicts_with = "uses")]
     pub registry: bool,
-    /// For the cluster's registry, to pull, push and delete
+    /// With --registry: also allow pushing and deleting
     #[arg(long, requires = "registry")]
     pub push: bool,
     /// Print cloud-init user data that installs Roost on a new machine and joins it with this token
@@ -75,7 +75,7 @@ const COLUMNS: &[Column<Token>] = &[
     column("DESCRIPTION", |token| token.api.as_ref().map(|api| api.grant.description.clone()).unwrap_or_default()),
 ];
 
-/// Runs a token command.
+/// Runs a `roost token` subcommand.
 pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
     match command {
         TokenCommand::Create(args) if args.bearer.is_requested() => {
@@ -103,7 +103,7 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
             if change.dry_run {
                 return send_dry_run(client, Route::delete(&path), &()).await;
             }
-            // No further request follows: the token may have been our own.
+            // Do not wait for the change to apply: that needs another request, and the revoked token may be this client's own.
             client.send::<_, api::view::ChangeSummary>(Method::DELETE, &path, &()).await.map(|_| 0)
         }
     }

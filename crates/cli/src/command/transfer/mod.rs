@@ -1,4 +1,5 @@
-//! `move`, `push` and `pull` of containers, and the list of such transfers. `push` and `pull` also take images, as in docker.
+//! `roost move`, `push`, `pull` and `transfer`: move and copy containers between servers. As in Docker, `push` and `pull` also
+//! accept images.
 
 mod wait;
 
@@ -20,7 +21,7 @@ use http::Method;
 use serde::de::IgnoredAny;
 use wire::client::Client;
 
-/// How long a command waits for a transfer by default.
+/// The default for the maximum time to wait for a transfer.
 const DEFAULT_TIMEOUT: Span = Span::seconds(86_400);
 
 #[derive(Subcommand)]
@@ -36,7 +37,7 @@ pub enum TransferCommands {
 
 #[derive(Subcommand)]
 pub enum TransferCommand {
-    /// List the transfers under way, and the last ones that have ended
+    /// List running and recently finished transfers
     ///
     /// Example: roost transfer list
     #[command(visible_alias = "ls")]
@@ -46,15 +47,15 @@ pub enum TransferCommand {
 
 /// Move a container to another server, with its image, files, volumes and logs
 ///
-/// The files are copied while it runs. It is stopped only for the last changes. If it does not run on the new server, it is started
-/// again on the old one.
+/// The files are copied while the container runs, and it is stopped only for the last changes. If it fails to run on the new
+/// server, it is started again on the old one.
 ///
 /// Example: roost move db s2
 #[derive(Args)]
 pub struct MoveArgs {
-    /// The container
+    /// The container to move
     container: Target,
-    /// The server, and a new name if it is to have one
+    /// The target server, and optionally a new name
     #[arg(value_name = "SERVER[:NAME]")]
     to: String,
     #[command(flatten)]
@@ -90,7 +91,7 @@ pub struct PushImageOrContainerArgs {
 pub struct PullImageOrContainerArgs {
     #[command(flatten)]
     args: image::PullArgs,
-    /// The container's name on this server
+    /// Name of the container's copy on this server
     #[arg(index = 2)]
     name: Option<Name>,
     #[command(flatten)]
@@ -109,22 +110,22 @@ struct CopyFlags {
 
 #[derive(Args, Default, PartialEq)]
 struct TransferOptions {
-    /// Start it on the new server, even if it is a copy or was stopped
+    /// Start the container on the new server, even if it is a copy or was stopped
     #[arg(long)]
     start: bool,
-    /// Let bind mounts show the new server's own files
+    /// Do not copy bind mounts; they then show the new server's own files
     #[arg(long)]
     skip_binds: bool,
-    /// Send at most so many bytes of files per second, as in 20M
+    /// Limit the transfer rate to this many bytes per second, such as 20M
     #[arg(long, value_name = "SIZE")]
     bwlimit: Option<Bytes>,
     /// Kill the source of a move if it has not stopped after this time
     #[arg(long, value_name = "DURATION")]
     stop_timeout: Option<Span>,
-    /// Return at once; the transfer goes on
+    /// Return immediately, and let the transfer continue in the background
     #[arg(long)]
     detach: bool,
-    /// Wait no longer than this; the transfer goes on [default: 24h]
+    /// Maximum time to wait; the transfer continues after that [default: 24h]
     #[arg(long, value_name = "DURATION")]
     timeout: Option<Span>,
 }
@@ -134,7 +135,7 @@ struct TransferOptions {
 /// Example: roost transfer cancel db
 #[derive(Args)]
 pub struct CancelArgs {
-    /// The container
+    /// The container whose transfer to cancel
     container: Target,
     #[command(flatten)]
     change: DryRunArgs,
@@ -154,7 +155,7 @@ const COLUMNS: &[Column<TransferView>] = &[
     column("MESSAGE", |row| or_dash(wait::blocking_reason(row).or(row.error.as_ref().map(ToString::to_string)))),
 ];
 
-/// Runs one of these commands.
+/// Runs `roost move`, `push`, `pull` or `transfer`.
 pub async fn run(client: &Client, verb: TransferCommands) -> Result<u8> {
     match verb {
         TransferCommands::Move(MoveArgs { container, to, how, change }) => {
@@ -193,7 +194,8 @@ async fn push(client: &Client, PushImageOrContainerArgs { args, copy }: PushImag
     }
 }
 
-/// `redis:7` can be an image or a container on a server. It is a container if the cluster has both names.
+/// Runs `roost pull`. An argument such as `redis:7` can be an image or a container on a server. It is a container if the cluster
+/// has both that server and that container.
 async fn pull(client: &Client, PullImageOrContainerArgs { args, name, copy }: PullImageOrContainerArgs) -> Result<u8> {
     let source = args.image.parse::<Target>();
     if name.is_none() && copy == CopyFlags::default() {
@@ -236,7 +238,7 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     let request = TransferRequest { moves, start, skip_binds, bandwidth, grace, ..to };
     let path = format!("{}/{}/transfer", path::CONTAINERS, path::segment(&source.to_string()));
     let answer: Result<TransferAccepted> = client.send(Method::POST, &path, &request).await;
-    // A container with a recorded volume is moved by moving that volume.
+    // A container with a volume that has a cluster record is moved by moving that volume.
     let is_plain = moves && !start && grace.is_none() && request.name.is_none() && request.server.is_some();
     if is_plain
         && answer.as_ref().is_err_and(|error| error.kind == Kind::Conflict)

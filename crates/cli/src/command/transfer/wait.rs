@@ -36,7 +36,7 @@ pub async fn wait_until_finished(
     Ok((view, took))
 }
 
-/// Why a transfer does not get on.
+/// Returns the reason why a transfer is blocked, if it is.
 pub fn blocking_reason(view: &TransferView) -> Option<String> {
     view.waiting_for.as_ref().map(|server| format!("waiting for server {server}"))
 }
@@ -58,7 +58,7 @@ fn transfer_status(view: &TransferView) -> WaitState {
     WaitState::Pending { done: percent, total: 100, message: blocking_reason(view).unwrap_or(word) }
 }
 
-/// Says how it ended.
+/// Prints the result of a transfer, or returns its error if it failed.
 pub fn report_result(view: TransferView, took: Duration) -> Result<()> {
     let TransferView { container, from, name, to, moves, progress, down, error, .. } = view;
     let verb = if moves { "moved" } else { "copied" };

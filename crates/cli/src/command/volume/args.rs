@@ -1,4 +1,4 @@
-//! The commands about volumes, and their flags.
+//! The `roost volume` subcommands and their arguments.
 
 use crate::{
     output::{self, Format, ListArgs},
@@ -26,7 +26,9 @@ pub enum VolumeCommand {
     Snapshots(VolumeItemsArgs),
     Restore(RestoreArgs),
     Clone(CloneArgs),
-    /// List the copies of a volume and their ages. The exit code is 1 if something is wrong
+    /// List the copies of a volume and their ages
+    ///
+    /// The exit code is 1 if the volume has a problem.
     ///
     /// Example: roost volume copies db
     Copies(VolumeItemsArgs),
@@ -37,40 +39,40 @@ pub enum VolumeCommand {
 
 /// Create a volume
 ///
-/// Without flags it is a directory on the server of the first container that mounts it.
+/// Without flags, the volume is a directory on the server of the first container that mounts it.
 ///
 /// Example: roost volume add db --server s2 --size 10G
 #[derive(Args)]
 #[command(visible_alias = "create")]
 pub struct AddArgs {
-    /// Its name [default: a random one]
+    /// Name of the volume [default: a random name]
     #[arg(value_name = "NAME")]
     pub new: Option<String>,
-    /// Its name, as older versions of docker take it
+    /// Name of the volume, in the syntax of older Docker versions
     #[arg(long, hide = true, conflicts_with = "new")]
     pub name: Option<String>,
-    /// The server that holds it
+    /// The server that stores the volume
     #[arg(long)]
     pub server: Option<Name>,
-    /// dir, btrfs, nfs, gluster or moosefs [default: dir, or btrfs with --size]
+    /// Storage driver: dir, btrfs, nfs, gluster or moosefs [default: dir, or btrfs with --size]
     #[arg(short, long)]
     pub driver: Option<Driver>,
-    /// The share or pool that a shared volume is in
+    /// The share or pool that stores a shared volume
     #[arg(long, value_name = "NAME")]
     pub source: Option<Name>,
-    /// Limit its size, including its snapshots
+    /// Size limit of the volume, including its snapshots
     #[arg(long)]
     pub size: Option<Bytes>,
-    /// Owner of its top directory [default: as in the first container's image]
+    /// Owner of the volume's root directory [default: as in the first container's image]
     #[arg(long, value_name = "UID[:GID]", value_parser = parse_owner)]
     pub owner: Option<(u32, Option<u32>)>,
-    /// Permissions of its top directory, as in 0750
+    /// Permissions of the volume's root directory, such as 0750
     #[arg(long, value_parser = parse_mode)]
     pub mode: Option<u32>,
-    /// A label
+    /// Set a label on the volume
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub label: Vec<String>,
-    /// An option as in docker: size=10G
+    /// Set an option in Docker's syntax; only size is supported, as in size=10G
     #[arg(short, long, value_name = "KEY=VALUE")]
     pub opt: Vec<PairArg>,
     #[command(flatten)]
@@ -91,19 +93,19 @@ fn parse_mode(text: &str) -> Result<u32> {
 
 #[derive(Args)]
 pub struct Settings {
-    /// Keep the data on so many servers, including the holder: 1 to 3
+    /// Number of servers that store the data, from 1 to 3, including the holder (the server that writes it)
     #[arg(long, value_name = "N")]
     copies: Option<u8>,
     /// Keep a copy on this server
     #[arg(long, value_name = "SERVER")]
     copy_on: Vec<Name>,
-    /// An automatic fail-over may lose the writes of this time [default: 60s]
+    /// Maximum period of writes that an automatic fail-over may lose [default: 60s]
     #[arg(long, value_name = "DURATION")]
     rpo: Option<Span>,
-    /// A holder that is cut off stops its containers within this time [default: 15s, or a third of --rpo]
+    /// Time within which a disconnected holder stops its containers [default: 15s, or a third of --rpo]
     #[arg(long, value_name = "DURATION")]
     lease: Option<Span>,
-    /// Take a snapshot so often; 0 ends the schedule
+    /// Interval between scheduled snapshots; 0 removes the schedule
     #[arg(long, value_name = "DURATION")]
     snapshot_every: Option<Span>,
     /// Delete scheduled snapshots after this time [default: 7 intervals]
@@ -119,7 +121,7 @@ impl From<Settings> for VolumeSettings {
 
 #[derive(Args)]
 pub struct VolumeChangeArgs {
-    /// Which server's, when several have one of this name
+    /// The volume's server, if several servers have a volume of this name
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
@@ -128,70 +130,70 @@ pub struct VolumeChangeArgs {
 
 #[derive(Args)]
 pub struct WaitFlags {
-    /// Return at once; the work goes on
+    /// Return immediately, and let the operation continue in the background
     #[arg(long)]
     pub detach: bool,
-    /// Wait no longer than this; the work goes on
+    /// Maximum time to wait; the operation continues after that
     #[arg(long, default_value = "24h", value_name = "DURATION")]
     pub timeout: Span,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// List volumes, the server that each is on, and who uses it
+/// List volumes with their servers and the containers that use them
 ///
-/// Beside the columns, the filters dangling=true and label=key[=value] work as in docker.
+/// Besides the table's columns, the filters dangling=true and label=key[=value] work as in Docker.
 ///
 /// Example: roost volume list
 #[derive(Args)]
 #[command(visible_alias = "ls")]
 pub struct VolumeListArgs {
-    /// A Go template, as in docker: {{.Name}}
+    /// Format each volume with a Go template, such as {{.Name}}
     #[arg(long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Show a volume: its driver, room, copies and problems
+/// Show a volume's driver, free space, copies and problems
 ///
 /// Example: roost volume show db
 #[derive(Args)]
 pub struct ShowArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
-    /// Which server's, when several have one of this name
+    /// The volume's server, if several servers have a volume of this name
     #[arg(long)]
     pub server: Option<Name>,
-    /// How to show it
+    /// Output format
     #[arg(short, long, default_value = "table", value_parser = output::format_parser(output::TEXT_FORMATS))]
     pub output: Format,
 }
 
-/// Show volumes as docker does
+/// Print volumes as JSON, in the format of docker volume inspect
 ///
 /// Example: roost volume inspect db
 #[derive(Args)]
 pub struct InspectArgs {
-    /// Their names
+    /// Names of the volumes
     #[arg(required = true)]
     pub names: Vec<String>,
-    /// Which server's, when several have one of this name
+    /// The volume's server, if several servers have a volume of this name
     #[arg(long)]
     pub server: Option<Name>,
-    /// A Go template: {{.Mountpoint}}
+    /// Format each volume with a Go template, such as {{.Mountpoint}}
     #[arg(short, long, value_name = "TEMPLATE")]
     pub format: Option<String>,
 }
 
 /// Change the copies or the snapshot schedule of a volume
 ///
-/// Its containers are restarted when it gets its first copy or loses its last.
+/// The volume's containers are restarted when it gets its first copy or loses its last.
 ///
 /// Example: roost volume set db --copies 2 --rpo 60s
 #[derive(Args)]
 pub struct SetArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
     #[command(flatten)]
     pub settings: Settings,
@@ -204,52 +206,54 @@ pub struct SetArgs {
 /// Example: roost volume grow db 20G
 #[derive(Args)]
 pub struct GrowArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
-    /// Its new size
+    /// The new size limit
     pub size: Bytes,
     #[command(flatten)]
     pub change: DryRunArgs,
 }
 
-/// Move a volume to another server, with its snapshots and with all that mounts it
+/// Move a volume to another server, with its snapshots and the containers that mount it
 ///
 /// The data is copied while the containers run. They are stopped only for the last changes.
 ///
 /// Example: roost volume move db s3
 #[derive(Args)]
 pub struct MoveArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
-    /// The target
+    /// The target server
     #[arg(required_unless_present = "cancel")]
     pub server: Option<Name>,
-    /// Cancel the move that is under way
+    /// Cancel the move that is in progress
     #[arg(long, conflicts_with = "server")]
     pub cancel: bool,
-    /// Send at most so many bytes per second, as in 20M
+    /// Limit the transfer rate to this many bytes per second, such as 20M
     #[arg(long, value_name = "SIZE")]
     pub bwlimit: Option<Bytes>,
-    /// Let bind mounts show the new server's own files
+    /// Do not copy bind mounts; they then show the new server's own files
     #[arg(long)]
     pub skip_binds: bool,
-    /// Copy nothing: the data is on the target already, and the holder has none
+    /// Copy nothing, because the data is already on the target server and the current one has none
     #[arg(long)]
     pub adopt: bool,
     #[command(flatten)]
     pub waiting: WaitFlags,
 }
 
-/// Take a snapshot of a volume. Its containers are frozen for a moment
+/// Take a snapshot of a volume
+///
+/// The volume's containers are frozen briefly.
 ///
 /// Example: roost volume snapshot db before-upgrade --expire 7d
 #[derive(Args)]
 pub struct SnapshotArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
     /// The snapshot's name [default: snap0, snap1 and so on]
     pub snapshot: Option<String>,
-    /// Delete it after this time
+    /// Delete the snapshot after this time
     #[arg(long, value_name = "DURATION")]
     pub expire: Option<Span>,
     #[command(flatten)]
@@ -258,9 +262,9 @@ pub struct SnapshotArgs {
 
 #[derive(Args)]
 pub struct VolumeItemsArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
-    /// Which server's, when several have one of this name
+    /// The volume's server, if several servers have a volume of this name
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
@@ -269,14 +273,14 @@ pub struct VolumeItemsArgs {
 
 /// Restore a snapshot, in place or as a new volume
 ///
-/// In place, the containers are restarted, and the replaced data is kept as a snapshot for a day.
+/// Restoring in place restarts the volume's containers, and keeps the replaced data as a snapshot for a day.
 ///
 /// Example: roost volume restore db before-upgrade
 #[derive(Args)]
 pub struct RestoreArgs {
     /// The volume, or VOLUME@SNAPSHOT
     pub volume: String,
-    /// The snapshot
+    /// Name of the snapshot
     pub snapshot: Option<String>,
     /// Create a new volume of this name instead
     #[arg(long = "as", value_name = "NAME")]
@@ -290,31 +294,31 @@ pub struct RestoreArgs {
 /// Example: roost volume clone db db-test
 #[derive(Args)]
 pub struct CloneArgs {
-    /// The volume, or VOLUME@SNAPSHOT
+    /// The volume to copy, or VOLUME@SNAPSHOT
     pub volume: String,
-    /// The new volume
+    /// Name of the new volume
     pub new: String,
     #[command(flatten)]
     pub on: VolumeChangeArgs,
 }
 
-/// Fail over to a copy that is older than the declared loss
+/// Fail over to a copy that is older than the volume's --rpo allows
 ///
-/// It is refused while the holder may still be writing.
+/// This is refused while the volume's current server may still be writing.
 ///
 /// Example: roost volume failover db --accept-loss 5m
 #[derive(Args)]
 pub struct FailoverArgs {
-    /// The volume
+    /// Name of the volume
     pub volume: String,
-    /// Accept that the writes of this time are lost
+    /// Accept the loss of up to this period of writes
     #[arg(long, value_name = "DURATION")]
     pub accept_loss: Option<Span>,
     #[command(flatten)]
     pub waiting: WaitFlags,
 }
 
-/// Delete volumes that nobody uses, with their copies and snapshots, or delete single snapshots
+/// Delete unused volumes with their copies and snapshots, or delete single snapshots
 ///
 /// Example: roost volume delete data db@snap0
 #[derive(Args)]
@@ -323,7 +327,7 @@ pub struct DeleteArgs {
     /// Volumes, or VOLUME@SNAPSHOT
     #[arg(required = true)]
     pub names: Vec<String>,
-    /// Ignore those that do not exist
+    /// Ignore volumes and snapshots that do not exist
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
@@ -338,10 +342,10 @@ pub struct PruneArgs {
     /// Include named volumes; without this nothing is deleted
     #[arg(short, long)]
     pub all: bool,
-    /// Do it; without this they are only named
+    /// Delete the volumes; without this flag, they are only listed
     #[arg(short, long)]
     pub force: bool,
-    /// Only those with a label: label=key, label=key=value
+    /// Delete only volumes with this label: label=key, label=key=value
     #[arg(long, value_name = "KEY=VALUE")]
     pub filter: Vec<PairArg>,
     #[command(flatten)]

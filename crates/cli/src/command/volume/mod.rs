@@ -1,4 +1,4 @@
-//! Named volumes.
+//! `roost volume`: manages named volumes.
 
 mod args;
 pub mod relocate;
@@ -30,10 +30,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use wire::client::Client;
 
-/// Longest wait for a server that copies a volume.
+/// The timeout for a request during which a server copies a volume.
 pub const COPY_TIMEOUT: Duration = Duration::from_secs(86_400);
 
-/// Runs a command about volumes.
+/// Runs a `roost volume` subcommand.
 pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
     match command {
         VolumeCommand::Add(args) => add(client, *args).await,
@@ -59,7 +59,7 @@ pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
     }
 }
 
-/// The path of a volume, or of something below it.
+/// Returns the API path of a volume, with `rest` appended for a sub-resource.
 fn volume_path(name: &str, rest: &str, server: Option<&Name>) -> String {
     format!(
         "{}/{}{rest}{}",
@@ -73,7 +73,7 @@ async fn fetch_details(client: &Client, name: &str, server: Option<&Name>) -> Re
     client.get(&volume_path(name, "", server)).await
 }
 
-/// Asks for work that may take long, and shows for how long it has run.
+/// Sends a request that may take a long time, and shows the elapsed time on a progress line.
 async fn send_long_request<T: DeserializeOwned>(
     client: &Client,
     Route { method, path }: Route<'_>,
@@ -90,7 +90,7 @@ async fn send_long_request<T: DeserializeOwned>(
     }
 }
 
-/// Makes a change and mentions its side effects. A dry run returns its exit code.
+/// Sends a change and prints its warnings. Returns the exit code for a dry run, and `None` otherwise.
 async fn send_change(client: &Client, to: Route<'_>, body: &(impl Serialize + Sync), flags: &DryRunArgs) -> Result<Option<u8>> {
     if flags.dry_run {
         return send_dry_run(client, to, body).await.map(Some);
@@ -145,7 +145,8 @@ fn is_labelled(view: &VolumeView, label: &str) -> bool {
     view.record.as_ref().is_some_and(|record| filter::has_label(&record.labels, label))
 }
 
-/// As in docker, named volumes go only with `--all`. The manager checks again that each is unused when it deletes it.
+/// Runs `roost volume prune`. As in Docker, named volumes are deleted only with `--all`. The manager checks again that each one
+/// is unused when it deletes it.
 async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
         return Err(Error::usage(format!("volumes cannot be pruned by {key}: use label=key, or label=key=value")));

@@ -1,4 +1,4 @@
-//! Changes that go on after their request: moves, new copies and fail-overs.
+//! Volume changes that continue after the request returns: moves, new copies and fail-overs.
 
 pub use super::args::{MoveArgs, WaitFlags};
 
@@ -21,12 +21,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use wire::client::Client;
 
-/// Time between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Longest wait for containers to run again.
+/// The maximum time to wait for containers to run again.
 const RESTART_TIMEOUT: Span = Span::seconds(300);
 
-/// Waits until `judge` has nothing more to say about a volume. The manager may be away meanwhile.
+/// Polls a volume and shows its progress until `pending` returns `None`. Keeps waiting while the manager is unreachable.
 async fn poll_volume(
     client: &Client,
     name: &str,
@@ -43,7 +42,8 @@ async fn poll_volume(
                     let Some(word) = pending(&now) else { return Ok(now) };
                     let progress = now.progress.unwrap_or_default();
                     line.set(progress.done.0, progress.total.0, &word);
-                    // Their ages change at every look, so they are repeated only when there are more of them.
+                    // A problem's text includes an age that changes at every poll, so print problems only when their number
+                    // grows.
                     if now.problems.len() > said.len() {
                         now.problems.iter().filter(|problem| !said.contains(*problem)).for_each(|problem| line.note(problem));
                     }
@@ -59,7 +59,7 @@ async fn poll_volume(
     outcome.map_err(|_| Error { details: said, ..late }.hint(format!("see: roost volume show {name}")))?
 }
 
-/// The containers and instances that run on a volume before a change.
+/// The containers and instances that were running on a volume before a change.
 pub struct RunningContainers(Vec<ContainerView>);
 
 impl RunningContainers {
@@ -71,7 +71,7 @@ impl RunningContainers {
         Ok(Self(all))
     }
 
-    /// Waits until each has been started again. One that was stopped or removed meanwhile is not waited for.
+    /// Waits until each container has been started again. Skips those that were stopped or removed in the meantime.
     pub async fn wait_for_restart(mut self, client: &Client) -> Result<u8> {
         let began = base::env::timer();
         while let Some(before) = self.0.last() {
@@ -141,7 +141,7 @@ pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds
     running.wait_for_restart(client).await
 }
 
-/// A volume with a record whose move would move this container and nothing else.
+/// Finds a volume with a cluster record whose move would move this container and no other.
 pub async fn find_exclusive_volume(client: &Client, container: &Name) -> Result<Option<String>> {
     let mut all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     all.retain(|view| view.server.is_some() && view.used_by.contains(container));

@@ -1,4 +1,4 @@
-//! Lists and details of volumes.
+//! Prints volumes: `roost volume list`, `show`, `inspect` and `copies`.
 
 use super::{
     args::{InspectArgs, ShowArgs, VolumeItemsArgs, VolumeListArgs},
@@ -35,7 +35,7 @@ fn server(view: &VolumeView) -> String {
     or_dash(view.server.as_ref()) + &target.unwrap_or_default()
 }
 
-/// Complete copies and wanted ones, including the holder's.
+/// Formats the number of complete copies and of desired copies, as in `1/2`. Both include the holder's.
 fn format_copy_count(view: &VolumeView) -> Option<String> {
     let record = view.record.as_ref()?;
     Some(format!("{}/{}", record.copies.values().flatten().count() + 1, record.replication?.copies))
@@ -72,7 +72,7 @@ pub async fn show(client: &Client, args: &ShowArgs) -> Result<u8> {
     print(&fetch_details(client, &args.volume, args.server.as_ref()).await?, args.output).map(|()| 0)
 }
 
-/// Shows the volume of this name. False if there is none.
+/// Prints the volume with this name. Returns false if there is none.
 pub async fn show_if_exists(client: &Client, name: &str, format: Format) -> Result<bool> {
     if !client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == name) {
         return Ok(false);
@@ -118,7 +118,7 @@ fn format_details(details: &VolumeDetails) -> String {
     lines.into_iter().chain(problems).filter_map(|(key, value)| Some(format!("{key:<11}{}\n", value?))).collect()
 }
 
-/// A volume with docker's field names.
+/// A volume with Docker's field names.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct DockerVolume {

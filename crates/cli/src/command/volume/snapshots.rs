@@ -19,12 +19,12 @@ use api::{
 };
 use wire::client::Client;
 
-/// `volume@snapshot`, or a volume alone.
+/// Splits `volume@snapshot` into its parts. The snapshot is optional.
 pub fn split(text: &str) -> (&str, Option<&str>) {
     text.split_once('@').map_or((text, None), |(volume, snapshot)| (volume, Some(snapshot)))
 }
 
-/// The path of a snapshot below its volume.
+/// Returns the API path of a snapshot, relative to its volume's path.
 pub fn snapshot_path(snapshot: &str, rest: &str) -> Result<String> {
     match snapshot {
         "" => Err(Error::usage("the snapshot's name is missing: write it as in db@snap0")),

@@ -33,7 +33,7 @@ fn table<'a>(words: impl Iterator<Item = &'a String>) -> String {
     for word in words {
         let line = flat_commands::rewrite(vec!["roost".into(), word.into()]);
         let line: Vec<_> = line.iter().skip(1).map(|word| word.to_str().unwrap()).collect();
-        // Not every noun has every verb.
+        // Skip combinations that do not exist, because not every resource has every verb.
         let mut names = line.iter().filter(|word| !word.starts_with('-'));
         if names.try_fold(&all, |command, word| command.find_subcommand(*word)).is_some() {
             writeln!(text, "| `{word}` | `{}` |", line.join(" ")).unwrap();

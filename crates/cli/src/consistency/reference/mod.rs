@@ -1,4 +1,5 @@
-//! Generates the reference of commands from their definitions. `INSTA_UPDATE=always` rewrites the page.
+//! Generates the command reference from the clap definitions, and tests that the committed page matches. `INSTA_UPDATE=always`
+//! rewrites the page.
 
 mod flat_commands;
 
@@ -21,7 +22,7 @@ fn visible(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help")
 }
 
-/// Escapes what Markdown would interpret outside of code spans.
+/// Escapes the characters that Markdown would interpret, except inside code spans.
 fn escape_markdown(text: Option<&clap::builder::StyledStr>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();
     let escape =
@@ -80,7 +81,7 @@ fn page() -> String {
     page
 }
 
-/// Checks that a generated page has this text, or rewrites it.
+/// Asserts that the page at `path` contains exactly `text`. With `INSTA_UPDATE=always`, rewrites the page first.
 #[track_caller]
 fn check_page(path: &str, text: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);

@@ -1,4 +1,4 @@
-//! What is wrong with a command line, in a sentence of ours: the parser's own words are for programmers.
+//! Converts clap's parse errors into Roost's one-sentence usage errors, which are easier for users to read.
 
 pub mod other_tools;
 
@@ -7,7 +7,7 @@ use api::{Error, error::suggest};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::{ffi::OsStr, process::ExitCode};
 
-/// Says what the parser has to say (help is an answer, everything else a usage error), and gives the exit code.
+/// Prints a parse error, or the help or version text that clap returns as an error. Returns the exit code.
 pub fn report(error: &clap::Error, other_tool_hint: Option<&str>) -> ExitCode {
     match explain(error, other_tool_hint) {
         Some(ours) => {
@@ -21,7 +21,8 @@ pub fn report(error: &clap::Error, other_tool_hint: Option<&str>) -> ExitCode {
     }
 }
 
-/// The parser's error as one of ours, with the hint for a command of another tool in the place of its own. None for help and versions.
+/// Converts a parse error to a usage error. `other_tool_hint`, if set, replaces the error's own hint. Returns `None` for help and
+/// version output.
 fn explain(error: &clap::Error, other_tool_hint: Option<&str>) -> Option<Error> {
     let ours = to_usage_error(error)?;
     Some(match other_tool_hint {
@@ -30,8 +31,8 @@ fn explain(error: &clap::Error, other_tool_hint: Option<&str>) -> Option<Error> 
     })
 }
 
-/// Refuses names and paths that are empty, as a variable of a script that was never set leaves them. A container's own command may have
-/// empty words.
+/// Rejects empty positional arguments, which typically come from an unset shell variable. The words of a container's command may
+/// be empty.
 pub fn reject_empty_positionals(command: &clap::Command, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
     if let Some((name, below)) = matches.subcommand() {
         return command.find_subcommand(name).map_or(Ok(()), |command| reject_empty_positionals(command, below));
@@ -47,7 +48,7 @@ pub fn reject_empty_positionals(command: &clap::Command, matches: &clap::ArgMatc
     Err(error)
 }
 
-/// The parser's error as one of ours; None for help and versions, which are answers.
+/// Converts a clap error to a usage error. Returns `None` for help and version output, which are not failures.
 pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
     let argument = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default().join(" ");
     let value = context_string(error, ContextKind::InvalidValue).unwrap_or_default();
@@ -74,7 +75,7 @@ pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
         ErrorKind::TooFewValues | ErrorKind::WrongNumberOfValues => {
             Error::usage(format!("{} has too few values", flag_name(&argument))).hint(help_hint(error))
         }
-        // A command behind what is meant for another.
+        // A subcommand follows positional arguments that cannot be combined with it.
         ErrorKind::ArgumentConflict if argument.is_empty() => {
             let word = context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default();
             Error::usage(format!("{word:?} is one word too many")).hint(help_hint(error))
@@ -87,14 +88,14 @@ pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
     })
 }
 
-/// What the parser says and we have no words for: its sentence, without what it adds for programmers.
+/// The fallback for other kinds of errors: the first line of clap's message, without its usage text.
 fn first_line(error: &clap::Error) -> Error {
     let text = error.to_string();
     let line = text.lines().next().unwrap_or_default();
     Error::usage(line.strip_prefix("error: ").unwrap_or(line)).hint(help_hint(error))
 }
 
-/// What must be there and is not.
+/// Builds the error for missing required arguments.
 fn missing_args_error(error: &clap::Error) -> Error {
     let names = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default();
     let names: Vec<String> = names.iter().map(|name| display_name(name)).collect();
@@ -102,7 +103,8 @@ fn missing_args_error(error: &clap::Error) -> Error {
     Error::usage(format!("{} {verb} missing", names.join(" and "))).hint(help_hint(error))
 }
 
-/// `<NAME>...` and `[NAME]` as `NAME`, `--order <NUMBER>` as `--order`, and `--a <X>|--b <Y>` as `one of --a, --b`.
+/// Simplifies clap's notation: `<NAME>...` and `[NAME]` become `NAME`, `--order <NUMBER>` becomes `--order`, and
+/// `--a <X>|--b <Y>` becomes `one of --a, --b`.
 fn display_name(name: &str) -> String {
     let inner = name.trim_end_matches("...");
     let inner = inner.trim_matches(['<', '>', '[', ']']);
@@ -110,7 +112,7 @@ fn display_name(name: &str) -> String {
     if names.len() == 1 { names.concat() } else { format!("one of {}", names.join(", ")) }
 }
 
-/// Two flags that exclude each other, or one that is there twice.
+/// Builds the message for flags that conflict, or for a flag that is repeated.
 fn conflict_message(argument: &str, error: &clap::Error) -> String {
     let others = error.get(ContextKind::PriorArg).map(strings).unwrap_or_default();
     let others: Vec<&str> = others.iter().map(|other| flag_name(other)).filter(|other| *other != argument).collect();
@@ -120,7 +122,8 @@ fn conflict_message(argument: &str, error: &clap::Error) -> String {
     }
 }
 
-/// A value that its own type refused. Types of ours name the value in their sentence, the language's do not.
+/// Builds the message for a value that failed to parse. The value is added unless the cause already quotes it: Roost's parsers
+/// do, and the standard library's do not.
 fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> String {
     let source = std::error::Error::source(error);
     let why = source.map(describe_expected).unwrap_or_default();
@@ -132,7 +135,8 @@ fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> St
     }
 }
 
-/// What would be right, where the language's own types only say what is wrong.
+/// Rewords errors from clap's range checks and the standard library's parsers to describe the expected input. Other errors keep
+/// their text.
 fn describe_expected(why: &(dyn std::error::Error + 'static)) -> String {
     let said = why.to_string();
     // clap's own ranges: `300 is not in 0..=255`.
@@ -150,7 +154,7 @@ fn describe_expected(why: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// The error for an unknown command or flag, with the known ones that are spelled almost alike.
+/// Builds the error for an unknown command or flag, with suggestions that have a similar spelling.
 fn unknown_word_error(what: &str, word: &str, error: &clap::Error) -> Error {
     let path = command_path(error);
     let top = path.get(1).map_or_else(|| Some(crate::lazy_definition()), |verb| crate::subcommand_definition(verb));
@@ -169,7 +173,8 @@ fn similar_flags(command: &clap::Command, word: &str) -> Vec<String> {
     suggest::similar(word.trim_start_matches('-'), known).into_iter().map(|name| format!("--{name}")).collect()
 }
 
-/// The commands below `parent` that `word` may mean. At the top level, flat commands are suggested if no other one is close.
+/// Returns the subcommands of `parent` that are spelt similarly to `word`. At the top level, flat commands such as `addjob` are
+/// suggested if no other command is similar.
 fn similar_commands(parent: &clap::Command, word: &str, is_top_level: bool) -> Vec<String> {
     let visible = parent.get_subcommands().filter(|command| !command.is_hide_set());
     let known = visible.flat_map(|command| std::iter::once(command.get_name()).chain(command.get_visible_aliases()));
@@ -184,12 +189,12 @@ fn similar_commands(parent: &clap::Command, word: &str, is_top_level: bool) -> V
     near
 }
 
-/// `--memory <SIZE>` without its value.
+/// Strips the value placeholder from a flag: `--memory <SIZE>` becomes `--memory`.
 fn flag_name(argument: &str) -> &str {
     argument.split(' ').next().unwrap_or(argument)
 }
 
-/// The words of the command that the error is about: the program, and `job add`.
+/// Returns the words of the command that the error is about, such as `roost`, `job`, `add`.
 fn command_path(error: &clap::Error) -> Vec<String> {
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
     let words =
@@ -197,7 +202,7 @@ fn command_path(error: &clap::Error) -> Vec<String> {
     words.map(str::to_owned).collect()
 }
 
-/// What to type to learn how it is done: `see: roost job add --help`.
+/// Builds the hint that points to the command's help, such as `see: roost job add --help`.
 fn help_hint(error: &clap::Error) -> String {
     let words = command_path(error);
     if words.is_empty() { "see: roost --help".to_owned() } else { format!("see: {} --help", words.join(" ")) }

@@ -1,4 +1,4 @@
-//! Admission of volumes: finding the one that is meant, new ones, and their settings.
+//! Admission of volumes: lookup by name, creation and settings.
 
 pub mod moves;
 pub mod settings;
@@ -13,21 +13,21 @@ use api::{
 use plan::storage::volume::{mounting, servers_of};
 use std::collections::BTreeSet;
 
-/// The smallest size. A smaller file system has no room beside its own structures.
+/// The minimum size of a volume. A smaller file system has no space left beside its own metadata.
 const SIZE_MIN: Bytes = Bytes(32 << 20);
 
-/// Every volume that has a record, or that a server has reported.
+/// Returns every volume that has a record or that a server has reported.
 pub fn views(state: &ClusterState) -> Vec<VolumeView> {
     let names: BTreeSet<&String> =
         state.reports.values().flat_map(|report| &report.usage.volumes).chain(state.volumes.keys()).collect();
     names.into_iter().flat_map(|name| views_named(state, name)).collect()
 }
 
-/// The volumes of one name. The one with a record comes first.
+/// Returns all volumes with this name. The one with a record comes first.
 pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
     let record = state.volumes.get(name).map(AsRef::as_ref);
     let view = |server: Option<&Name>, record: Option<&Volume>| {
-        // What may be the missing data of a volume in use is not pruned.
+        // Count the volume as used if it may hold the missing data of a volume in use, so that it is not pruned.
         let is_meant = record.is_some() || !plan::storage::volume::servers_with_stray_data(state, name).is_empty();
         let is_there =
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
@@ -45,7 +45,7 @@ pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
         .collect()
 }
 
-/// The one volume that is meant.
+/// Finds the volume with this name, optionally on one server. Fails if the name is ambiguous.
 pub fn find(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<VolumeView> {
     let is_on = |one: &VolumeView, server| {
         one.server.as_ref() == Some(server) || one.record.iter().any(|own| own.servers().contains(server))
@@ -64,7 +64,7 @@ pub fn find(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<V
     }
 }
 
-/// Refuses a server that has files of a volume and does not answer.
+/// Fails if `server`, which has the volume's files, is lost.
 pub fn check_reachable(state: &ClusterState, name: &str, server: &Name) -> Result<()> {
     match state.liveness(server) {
         Liveness::Lost => Err(Error::unreachable(format!("server {server} does not answer, and volume {name} is on it"))),
@@ -72,7 +72,7 @@ pub fn check_reachable(state: &ClusterState, name: &str, server: &Name) -> Resul
     }
 }
 
-/// Refuses a volume that is being moved or deleted.
+/// Rejects a volume that is being moved, transferred or deleted.
 pub fn check_not_busy(state: &ClusterState, name: &str) -> Result<()> {
     let record = state.volumes.get(name);
     if let Some(moving) = record.and_then(|volume| volume.moving.as_ref()) {
@@ -87,7 +87,7 @@ pub fn check_not_busy(state: &ClusterState, name: &str) -> Result<()> {
     record.map_or(Ok(()), |volume| check_not_deleting(volume))
 }
 
-/// The server that can take a snapshot of a volume now.
+/// Returns the server that can take a snapshot of a volume now.
 pub fn snapshot_server(state: &ClusterState, view: &VolumeView) -> Result<Name> {
     let name = &view.name;
     view.record.iter().try_for_each(check_supports_snapshots)?;
@@ -108,7 +108,8 @@ fn check_supports_snapshots(volume: &Volume) -> Result<()> {
     }
 }
 
-/// The record of a volume. One that a first mount has made gets a record now, if its name means the same data everywhere.
+/// Returns the record of a volume. A volume that was created implicitly by a mount gets a new record, provided that only one
+/// server has a volume of that name.
 pub fn find_or_new_record(state: &ClusterState, name: &str, now: Timestamp) -> Result<Volume> {
     check_not_busy(state, name)?;
     if let Some(volume) = state.volumes.get(name) {
@@ -128,7 +129,7 @@ pub fn find_or_new_record(state: &ClusterState, name: &str, now: Timestamp) -> R
     Ok(Volume { name: name.to_owned(), created: now, holder: find(state, name, None)?.server, epoch: 1, ..Volume::default() })
 }
 
-/// Refuses what cannot name a volume or a snapshot.
+/// Rejects an invalid volume or snapshot name.
 pub fn check_name(what: &str, name: &str) -> Result<()> {
     let wrong = || {
         Error::usage(api::error::sanitise_message(format!(
@@ -138,7 +139,7 @@ pub fn check_name(what: &str, name: &str) -> Result<()> {
     api::spec::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
 }
 
-/// The record of a new volume. A plain directory without a server waits for its first container.
+/// Builds the record of a new volume. A plain directory with no server given gets its holder when a container first mounts it.
 pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<Volume> {
     let NewVolume { name, server, storage, labels, settings } = request.clone();
     check_name("volume", &name)?;
@@ -171,7 +172,7 @@ fn check_storage(storage: &Storage) -> Result<()> {
     complaints.into_iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err(Error::usage(why)))
 }
 
-/// The server that creates, grows or deletes a volume's data. None: it has no data yet.
+/// Returns the server that creates, grows or deletes a volume's data, or `None` if the volume has no data yet.
 pub fn data_server(state: &ClusterState, volume: &Volume) -> Result<Option<Name>> {
     let Some(source) = &volume.storage.source else { return Ok(volume.holder.clone()) };
     let servers = plan::storage::volume::accessible_from(state, volume).unwrap_or_default();

@@ -10,7 +10,7 @@ use api::{
 use plan::storage::volume::{Group, relocated, users};
 use std::sync::Arc;
 
-/// The cluster with a move begun.
+/// Validates a move and returns the cluster state with the move started.
 pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: Timestamp) -> Result<ClusterState> {
     let (group, to, mut next) = (plan::storage::volume::group(state, name), &move_request.to, state.clone());
     container::check_server_alive(state, to)?;
@@ -61,7 +61,7 @@ fn adopt(state: &ClusterState, group: &Group, to: &Name) -> Result<ClusterState>
     }
 }
 
-/// Says so if the holder of a volume has no data, and another server has.
+/// Returns an error if the holder of a volume has no data but another server has a volume of that name.
 pub fn misplaced_data_error(state: &ClusterState, name: &str) -> Option<Error> {
     let server = *plan::storage::volume::servers_with_stray_data(state, name).first()?;
     let error = Error::conflict(format!("the holder of volume {name} has no data, and {server} has a volume of that name"));
@@ -72,7 +72,7 @@ fn container_placement<'a>(state: &'a ClusterState, owner: Owner<'_>) -> Option<
     if let Owner::Container(name) = owner { transfer::current_placement(state, name) } else { None }
 }
 
-/// The lone containers that move with a group. They keep their writable layers and logs.
+/// Returns the standalone containers that move with a group of volumes. They keep their writable layers and logs.
 pub fn containers(state: &ClusterState, group: &Group) -> Vec<InstanceFiles> {
     let files = |owner: Owner<'_>| {
         let containers = state.containers.get(owner.name())?.template.containers.iter().map(|one| (one.name.clone(), one.kind));
@@ -86,8 +86,8 @@ pub fn containers(state: &ClusterState, group: &Group) -> Vec<InstanceFiles> {
     users(state, group).into_iter().filter_map(files).collect()
 }
 
-/// The cluster after a move. Refused if a container or job finds no room on the target. Containers keep their ids, by which their
-/// files are found.
+/// Returns the cluster state after a move. Fails if a container or job cannot be placed on the target. Containers keep their
+/// instance ids, by which their files are found.
 pub fn state_after_move(state: &ClusterState, group: &Group, to: &Name, now: Timestamp) -> Result<ClusterState> {
     let mut next = relocated(state, group, to, Departure::Moved);
     for owner in users(state, group) {
@@ -100,7 +100,7 @@ pub fn state_after_move(state: &ClusterState, group: &Group, to: &Name, now: Tim
         let reason = format!("moved from {} with its volumes", old.server);
         next.container_plans
             .insert(name.clone(), plan(Some(Placement { id: old.id, leases: old.leases.clone(), reason, ..new })));
-        // The planner keeps those of its addresses that are valid on the target.
+        // The planner keeps those of the container's addresses that are valid on the target.
         let settled = plan(planned(&next)?);
         next.container_plans.insert(name.clone(), settled);
     }

@@ -1,4 +1,4 @@
-//! Size, copies and schedule of a volume.
+//! Admission of a volume's settings: size, copies and snapshot schedule.
 
 use crate::admit::{container, mounts, references};
 use api::{
@@ -6,7 +6,7 @@ use api::{
     volume::{Departure, Driver, Replication, Schedule, Volume, request::VolumeSettings},
 };
 
-/// The kernel refuses to resize a btrfs to less.
+/// The kernel refuses to resize a btrfs file system to less than this.
 const RESIZE_MIN: Bytes = Bytes(256 << 20);
 const COPIES_MAX: u8 = 3;
 const DEFAULT_RPO: Span = Span::seconds(60);
@@ -14,12 +14,12 @@ const DEFAULT_LEASE: Span = Span::seconds(15);
 /// A shorter lease would run out whenever a server is busy.
 const LEASE_MIN: Span = Span::seconds(3);
 const LEASE_MAX: Span = Span::seconds(600);
-/// Scheduled snapshots are named by the second.
+/// The shortest interval between scheduled snapshots, whose names have a resolution of one second.
 const INTERVAL_MIN: Span = Span::seconds(1);
-/// A schedule keeps at most so many snapshots.
+/// The maximum number of snapshots that a schedule retains.
 const SNAPSHOTS_MAX: u64 = 1_000;
 
-/// The volume with these settings.
+/// Validates the settings and returns the volume with them applied.
 pub fn apply(state: &ClusterState, mut volume: Volume, settings: &VolumeSettings) -> Result<Volume> {
     if let Some(size) = settings.size {
         volume.storage.size = Some(check_new_size(&volume, size)?);
@@ -51,7 +51,7 @@ fn check_new_size(Volume { name, storage, .. }: &Volume, size: Bytes) -> Result<
     }
 }
 
-/// A schedule after a change. An interval of 0 ends it.
+/// Applies a change to a snapshot schedule. An interval of 0 removes the schedule.
 pub fn schedule(before: Option<Schedule>, every: Option<Span>, expire: Option<Span>) -> Result<Option<Schedule>> {
     let Some(every) = every.or(before.map(|before| before.every)).filter(|every| *every != Span(0)) else {
         return expire.map_or(Ok(None), |_| Err(Error::usage("an expiry needs a schedule: say how often snapshots are taken")));
@@ -83,7 +83,7 @@ fn replication(volume: &Volume, settings: &VolumeSettings) -> Result<Option<Repl
         ),
         (!(LEASE_MIN..=LEASE_MAX).contains(&lease), format!("a lease lasts from {LEASE_MIN} to {LEASE_MAX}")),
         (rpo.0 / 2 < lease.0, format!("a loss of {rpo} cannot be promised: use at least twice the lease of {lease}")),
-        // A new manager could not know that a longer lease is still running.
+        // The lease length cannot change, because a new manager could not know that an earlier, longer lease is still valid.
         (
             before.is_some_and(|before| before.lease != lease),
             format!("the lease of volume {name} cannot change while it has copies: set --copies 1 first"),
@@ -118,7 +118,8 @@ fn place_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) -> Re
     }
 }
 
-/// Gives a volume as many copies as it should have: on the named servers, then where the newest ones are, then on the best others.
+/// Chooses servers for the volume's copies until it has the configured number: first the named servers, then those with the
+/// newest copies, then the best of the others.
 pub fn assign_copies(state: &ClusterState, volume: &mut Volume, named: &[Name]) {
     let wanted = volume.replication.map_or(0, |replication| usize::from(replication.copies) - 1);
     let (others, before) = (plan::storage::volume::copy_servers(state, volume), std::mem::take(&mut volume.copies));

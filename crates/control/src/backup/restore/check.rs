@@ -1,4 +1,4 @@
-//! The refusals of a restore. They are pure functions of the cluster and the request.
+//! Validation of a restore. These are pure functions of the cluster state and the request.
 
 use api::{
     ClusterState, Error, Name, Result,
@@ -9,7 +9,7 @@ use api::{
 };
 use plan::backup::{contents, job::VolumeRestore};
 
-/// Refuses options that mean nothing for a subject, or contradict each other.
+/// Rejects options that do not apply to the subject or that contradict each other.
 pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
     let (has_path, is_job) = (asked.path.is_some(), matches!(subject, Subject::Job(_)));
     let is_workload = is_job || matches!(subject, Subject::Container(_));
@@ -31,7 +31,7 @@ pub fn has_volume(state: &ClusterState, name: &str, server: &Name) -> bool {
         || contents::servers(state, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
 }
 
-/// Refuses a volume whose data cannot be written on this server now.
+/// Rejects a volume whose data cannot be written on this server now.
 pub fn writable(state: &ClusterState, subject: &Subject, server: &Name) -> Result<()> {
     subject.check()?;
     let Some(volume) = subject.volume().and_then(|name| state.volumes.get(&name)) else { return Ok(()) };
@@ -70,7 +70,7 @@ pub fn exists(subject: &Subject) -> Error {
     Error::conflict(format!("{subject} exists: overwrite it with --replace, or restore beside it with --as"))
 }
 
-/// Refuses to replace a job that is not asked for, is managed, or still wants instances.
+/// Rejects overwriting a job without `replace`, or one that belongs to a resource or is not scaled to 0.
 pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Result<()> {
     crate::admit::references::check_not_owned(state, name.as_str())?;
     match state.jobs.get(name) {
@@ -82,7 +82,7 @@ pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Resu
     }
 }
 
-/// Refuses while the target, or an instance that mounts one of the volumes, runs.
+/// Fails if the target, or an instance that mounts one of the restored volumes, is running.
 pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[VolumeRestore]) -> Result<()> {
     let user = state.placements().find(|(owner, at)| {
         let runs = state.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));

@@ -1,4 +1,4 @@
-//! Restores one file or directory into a volume that exists. The volume's containers may keep running.
+//! Restores one file or directory into an existing volume. The volume's containers may keep running.
 
 use super::{
     check,
@@ -27,7 +27,7 @@ pub struct FileRestore {
     /// The restic snapshot that has the file.
     snapshot: String,
     files: Files,
-    /// The volume that gets it.
+    /// The volume that the file is restored into.
     volume: String,
     server: Name,
 }
@@ -99,7 +99,7 @@ impl FileRestore {
     }
 }
 
-/// The server of the volume now: that of its record or its container, else the one that saved it.
+/// Returns the volume's current server: the one in its record, else that of its container, else the one that saved it.
 fn holder(state: &ClusterState, subject: &Subject, volume: &str, origin: &Name) -> Name {
     let whose = match subject {
         Subject::Container(_) if !state.volumes.contains_key(volume) => subject.clone(),

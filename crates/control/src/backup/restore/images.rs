@@ -1,4 +1,4 @@
-//! Brings back the images that the cluster has lost, as `restored/<container or job>:<digits>`.
+//! Restores the images that the cluster no longer has, under the name `restored/<container or job>:<digits>`.
 
 use super::source::{fetch, snapshot_of};
 use crate::{

@@ -1,4 +1,5 @@
-//! Restores something in a running cluster. A restore is planned and checked before it begins, so a dry run sees its refusals.
+//! Restores a subject from a backup into a running cluster. A restore is planned and validated before it starts, so a dry run
+//! reports the same errors.
 
 mod check;
 mod files;
@@ -18,7 +19,7 @@ use records::RecordRestore;
 use source::Source;
 use workload::WorkloadRestore;
 
-/// A restore that nothing stands against.
+/// A validated restore that is ready to run.
 pub struct Restore {
     point: Point,
     scope: Scope,
@@ -35,7 +36,7 @@ enum Scope {
 }
 
 impl Restore {
-    /// Reads the repository, and changes nothing.
+    /// Plans and validates a restore. Reads the repository and changes nothing.
     pub async fn prepare(job: &BackupContext, asked: &BackupRestore) -> Result<Self> {
         let subject = asked.only.as_ref().unwrap_or(&job.spec.subject);
         check::options(subject, asked)?;
@@ -50,7 +51,8 @@ impl Restore {
         let mut warnings = Vec::new();
         if let Scope::Workload(restore) = &scope {
             warnings.extend(restore.warnings.iter().cloned());
-            // The newest point is the default, and after a loss it has the empty volume.
+            // Warn about held restore points. The default is the newest point, which has only an empty volume if the data was
+            // lost before it was saved.
             let holds = job.status().held.into_iter().filter(|hold| asked.point.is_none() && restore.has_volume(&hold.volume));
             warnings.extend(holds.map(|hold| {
                 format!(
@@ -62,7 +64,7 @@ impl Restore {
         Ok(Self { point: source.point, scope, warnings: plan::backup::omitted::truncate(warnings) })
     }
 
-    /// What it restores, where, and from when.
+    /// Describes what is restored, to which server, and from which restore point.
     pub fn summary(&self) -> String {
         let what = match &self.scope {
             Scope::Workload(restore) => restore.summary(),
@@ -72,7 +74,7 @@ impl Restore {
         format!("{what} from {} of {}", self.point.id, self.point.time)
     }
 
-    /// What the restore point lacks, and what is left as it is.
+    /// Returns warnings about data that the restore point lacks and about objects that are left unchanged.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

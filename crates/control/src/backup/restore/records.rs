@@ -16,10 +16,10 @@ use api::{
 };
 use std::sync::Arc;
 
-/// One saved config or secret, and the name that it gets.
+/// The restore of one saved config or secret under `name`.
 pub struct RecordRestore {
     pub name: Name,
-    /// It holds a secret's plain value.
+    /// The saved spec. For a secret, this holds the plain value.
     pub spec: Spec,
     pub replace: bool,
 }
@@ -29,7 +29,7 @@ impl RecordRestore {
         format!("{}/{}", self.spec.kind().as_str(), self.name)
     }
 
-    /// Whether the cluster's record of this name has the saved value. None: there is no such record.
+    /// Whether the cluster's record of this name has the saved value. Returns `None` if there is no such record.
     fn matches(&self, control: &Control, state: &ClusterState) -> Option<bool> {
         Some(match (&state.records.get(self.spec.kind(), &self.name)?.spec, &self.spec) {
             (Spec::Secret(Secret { sealed: Some(sealed), .. }), Spec::Secret(Secret { value: Some(saved), .. })) => {
@@ -63,15 +63,15 @@ impl RecordRestore {
         Ok(Completion::default())
     }
 
-    /// Adds the record to a copy of the cluster, for the admission of what mounts it.
+    /// Adds the record to a copy of the cluster state, so that a container or job that mounts it passes admission.
     pub fn add_to_state(&self, state: &mut ClusterState) -> Result<()> {
         state.records.insert(Arc::new(resource_records::next_version(None, &self.name, self.spec.redacted(), None)?));
         Ok(())
     }
 }
 
-/// The saved configs and secrets of a template that the cluster lacks, and a warning for each that has another value now.
-/// Other containers may use those, so the restore of a container or job leaves them as they are.
+/// Returns the saved configs and secrets of a template that the cluster lacks, and a warning for each whose value has changed
+/// since. Other containers may use the changed ones, so restoring a container or job leaves them alone.
 pub fn missing(job: &BackupContext, source: &Source, template: &PodTemplate) -> Result<(Vec<RecordRestore>, Vec<String>)> {
     let (state, mut missing, mut warnings) = (job.cluster_state(), Vec::new(), Vec::new());
     for (kind, name) in definitions::mounted_resources(template) {

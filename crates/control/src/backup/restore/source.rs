@@ -1,4 +1,4 @@
-//! Reads what a restore point has.
+//! Reads the contents of a restore point.
 
 use crate::backup::{BackupContext, definitions::Definitions, session::Session};
 use api::{
@@ -13,13 +13,13 @@ use api::{
 };
 use plan::backup::consolidate::ServerContents;
 
-/// A restore point, and the subject that is taken from it.
+/// A restore point and the subject to restore from it.
 pub struct Source {
     pub point: Point,
     pub subject: Subject,
     /// The contents of each server's snapshot. With `--from`, only that server's.
     pub parts: ServerContents,
-    /// Empty for a volume or database.
+    /// The saved configs, secrets and jobs. Empty for a volume or database.
     pub definitions: Definitions,
 }
 
@@ -45,17 +45,17 @@ impl Source {
         Ok(Self { point, subject: subject.clone(), parts, definitions })
     }
 
-    /// The error for a subject that the restore point does not have.
+    /// Returns the error for a subject that is not in the restore point.
     pub fn missing_subject_error(&self) -> Error {
         Error::not_found(format!("restore point {} has no {}", self.point.id, self.subject))
     }
 
-    /// The subject, if it is a config or secret.
+    /// Returns the saved spec of a config or secret, or an error if the restore point lacks it.
     pub fn record(&self, kind: Kind, name: &Name) -> Result<Spec> {
         self.definitions.spec(kind, name)?.ok_or_else(|| self.missing_subject_error())
     }
 
-    /// The one server whose snapshot has `what`.
+    /// Returns the one server whose snapshot contains `what`. Fails if none or several do.
     pub fn origin(&self, what: &Subject, has: impl Fn(&Name, &Contents) -> bool) -> Result<(&Name, &Contents)> {
         let mut found = self.parts.iter().filter(|(server, contents)| has(server, contents));
         match (found.next(), found.next()) {
@@ -66,26 +66,27 @@ impl Source {
         }
     }
 
-    /// The subject, if it is a container that a snapshot has.
+    /// Returns the saved workload and spec of the subject, if it is a container in `contents`.
     pub fn container<'a>(&self, contents: &'a Contents) -> Option<(&'a Workload, &'a ContainerSpec)> {
         let mut saved = contents.workloads.iter().filter_map(|workload| Some((workload, workload.spec.as_ref()?)));
         saved.find(|(_, spec)| matches!(&self.subject, Subject::Container(name) if *name == spec.name))
     }
 }
 
-/// Without an id, the backup's own restore points come before those of others.
+/// Chooses the restore point. Unless the request gives an id, the backup's own restore points take precedence over those of other
+/// backups.
 async fn choose_point(job: &BackupContext, asked: &BackupRestore) -> Result<Point> {
     let (mut points, series) = (job.points(asked.server.clone()).await?, job.series());
     if asked.point.is_none() && points.iter().any(|point| point.series == series) {
         points.retain(|point| point.series == series);
-        // A point that a wrong clock dated in the future is not the newest.
+        // Ignore restore points that a wrong clock dated in the future when choosing the newest.
         let now = crate::clock::now();
         points.sort_by_key(|point| point.time <= now);
     }
     Point::choose(&points, asked.point.as_deref())
 }
 
-/// The id of a server's restic snapshot.
+/// Returns the id of a server's restic snapshot in a restore point.
 pub fn snapshot_of(point: &Point, server: &Name) -> Result<String> {
     point.parts.get(server).cloned().ok_or_else(|| Error::not_found(format!("restore point {} lacks {server}", point.id)))
 }

@@ -33,12 +33,12 @@ use std::sync::Arc;
 
 pub struct WorkloadRestore {
     target: Subject,
-    /// The volumes to install. A container has one delivery, which also brings its own files.
+    /// The volumes to install, per server. A container has one delivery, which also includes its own files.
     deliveries: Vec<VolumeRestore>,
-    /// The saved container, and what it becomes.
+    /// The saved container, and the spec that it is restored with.
     container: Option<(Workload, ContainerSpec)>,
     job: Option<RestoredJob>,
-    /// The job had the name of the container that it was made from.
+    /// Whether the job had the same name as the container that it was created from.
     shares_name: bool,
     /// The configs and secrets that the cluster lacks.
     records: Vec<RecordRestore>,
@@ -81,7 +81,7 @@ impl WorkloadRestore {
         Ok(())
     }
 
-    /// A volume, database or container comes from one server, and goes to one.
+    /// Plans the restore of a volume, database or container, which has one source server and one target server.
     fn add_single(&mut self, job: &BackupContext, source: &Source, asked: &BackupRestore) -> Result<()> {
         let (state, volume) = (job.cluster_state(), source.subject.volume());
         let has = |_: &Name, contents: &Contents| {
@@ -128,7 +128,7 @@ impl WorkloadRestore {
         container.or(self.job.as_ref().map(|job| &*job.spec.template))
     }
 
-    /// Whether it restores the saved volume of this name.
+    /// Whether the saved volume with this name is restored.
     pub fn has_volume(&self, name: &str) -> bool {
         self.deliveries.iter().any(|delivery| delivery.volumes.contains_key(name))
     }
@@ -235,7 +235,7 @@ impl WorkloadRestore {
         Ok(Some((workload, admit::container::create(&state, spec.clone(), clock::now())?)))
     }
 
-    /// The job passes the admission of a new one, and keeps its saved template. It keeps its virtual address if that is free.
+    /// Admits the job as if it were new, but keeps its saved template. The job keeps its virtual address if that is free.
     fn admit_job(&self, mut state: ClusterState, spec: &JobSpec, now: Timestamp) -> Result<JobSpec> {
         check::replaceable_job(&state, &spec.name, self.replace)?;
         state.jobs.remove(&spec.name);
@@ -260,7 +260,8 @@ impl WorkloadRestore {
         Ok(JobSpec { vip: admit::job::create(&state, request, now)?.vip, created: now, ..spec.clone() })
     }
 
-    /// The spec and the homes of its slots are one commit, so that no instance is placed away from its restored volumes.
+    /// Writes the job's spec and the homes of its slots in one commit, so that no instance is placed away from its restored
+    /// volumes.
     fn create_job(&self, cached: &CachedState, job: &RestoredJob) -> Result<Decision> {
         let (name, now) = (&job.spec.name, clock::now());
         let spec = self.admit_job(cached.state.clone(), &job.spec, now)?;
@@ -273,8 +274,8 @@ impl WorkloadRestore {
     }
 }
 
-/// Admission looks for the volumes of a new job, and refuses one that could mean several. The restore has already bound each slot to
-/// its server, so this hides the volumes without a record from the cluster and from the template.
+/// Hides the volumes that have no record from both the cluster state and the template. Admission would search for the volumes of
+/// a new job and reject an ambiguous name, but the restore has already bound each slot to its server.
 fn without_local_volumes(state: &mut ClusterState, template: &PodTemplate) -> PodTemplate {
     for server in state.servers.keys() {
         if let Some(report) = state.reports.get_mut(server) {
@@ -288,7 +289,7 @@ fn without_local_volumes(state: &mut ClusterState, template: &PodTemplate) -> Po
     template
 }
 
-/// Makes the fetched volumes the server's own, and waits until the server has reported them.
+/// Installs the fetched volumes on the server, and waits until the server has reported them.
 async fn install(session: &mut Session<'_>, delivery: &VolumeRestore) -> Result<()> {
     let job = session.job;
     for (from, to) in delivery.volumes.clone() {

@@ -1,4 +1,5 @@
-//! Seeing an app through that is being made: until all of it is healthy, or nothing of it is left. Whoever asked for it may have gone.
+//! Supervises the installation of an app until all its containers are healthy or it has been rolled back. This continues after
+//! the client disconnects.
 
 use super::{DeleteAppQuery, delete_app};
 use crate::{
@@ -26,27 +27,27 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 
-/// A server that is busy is silent for a moment, too.
+/// How long a server may be silent before the installation fails. A busy server can be silent for a moment too.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for a container to be gone that was made in vain.
+/// The longest wait for a container to be removed during a rollback.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause before an end is written down again that could not be.
+/// The delay before retrying to store the end of an installation.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How the making of an app came out; None while it is under way.
+/// The result of an installation, or `None` while it is in progress.
 pub type Outcome = Option<Result<()>>;
 
-/// Apps that are being made.
+/// The installations in progress, by app name.
 #[derive(Default)]
 pub struct Installs(Mutex<BTreeMap<Name, Install>>);
 
-/// One of them.
+/// The state of one installation in progress.
 #[derive(Clone, Default)]
 struct Install {
     outcome: watch::Sender<Outcome>,
-    /// Somebody wants it to be given up.
+    /// Whether a client has asked to cancel the installation.
     cancelled: watch::Sender<bool>,
-    /// Somebody sees it through.
+    /// Whether a task already supervises the installation.
     is_supervised: bool,
 }
 
@@ -55,7 +56,7 @@ impl Installs {
         action(self.0.lock().ignore_poison().entry(name.clone()).or_default())
     }
 
-    /// To be told how it comes out.
+    /// Returns a receiver for the outcome of an app's installation.
     pub fn subscribe(&self, name: &Name) -> watch::Receiver<Outcome> {
         self.with_install(name, |stage| stage.outcome.subscribe())
     }
@@ -69,7 +70,7 @@ impl Installs {
     }
 }
 
-/// `DELETE /v1/apps/{name}/get`: answers when nothing of it is left.
+/// Handles `DELETE /v1/apps/{name}/get`: cancels an installation and responds once it has been rolled back.
 pub async fn cancel(State(control): State<Control>, Path(name): Path<Name>) -> super::JsonResult<()> {
     let is_made = |record: &Arc<AppRecord>| record.making.is_some();
     if !control.cache.current().state.apps.get(&name).is_some_and(is_made) {
@@ -83,7 +84,7 @@ pub async fn cancel(State(control): State<Control>, Path(name): Path<Name>) -> s
     Ok(axum::Json(()))
 }
 
-/// Sees every app through that is being made, unless somebody does already.
+/// Starts a supervising task for every installation in progress that has none yet.
 pub fn supervise_all(control: &Control) {
     let state = control.cache.current().state;
     for (name, record) in &state.apps {
@@ -115,7 +116,7 @@ async fn supervise(control: &Control, record: &AppRecord, making: &PendingInstal
     control.installs.remove(name);
 }
 
-/// The record says no longer that it is being made.
+/// Clears the installation marker (`making`) in the app's record.
 async fn mark_finished(control: &Control, record: &AppRecord) -> Result<()> {
     let settled = change(control, false, |cached| match cached.state.apps.get(&record.name) {
         Some(now) if now.generation == record.generation && now.making.is_some() => {
@@ -127,7 +128,7 @@ async fn mark_finished(control: &Control, record: &AppRecord) -> Result<()> {
     settled.await.map(drop)
 }
 
-/// Waits until each is healthy.
+/// Waits until each of the app's new containers is healthy.
 async fn wait_until_healthy(control: &Control, making: &PendingInstall) -> Result<()> {
     for name in &making.containers {
         let waited = timeout(making.timeout.duration(), wait_for_container(control, name)).await;
@@ -166,8 +167,8 @@ fn timeout_error(control: &Control, name: &Name, making: &PendingInstall) -> Err
     }
 }
 
-/// Removes what was made, the last first; volumes and the memory of it too if nothing was there before. Gives the error back, with
-/// what could not be undone.
+/// Rolls back a failed installation by removing its containers in reverse order. A first installation also loses its volumes and
+/// its record. Returns `error`, extended by anything that could not be removed.
 async fn roll_back(control: &Control, record: &AppRecord, making: &PendingInstall, mut error: Error) -> Error {
     let mut left = Vec::new();
     for name in making.containers.iter().rev() {

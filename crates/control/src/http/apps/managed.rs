@@ -15,11 +15,11 @@ use base64::Engine as _;
 use catalogue::{Address, ConfiguredPart, UrlPart};
 use std::collections::BTreeMap;
 
-/// What an app has beside plain containers.
+/// The managed services that an app has in addition to plain containers.
 #[derive(Default)]
 pub struct Managed {
     pub site: Option<Site>,
-    /// By the name of the container that each takes the place of. Its server is that container's.
+    /// The managed databases, by the name of the container that each replaces. Each runs on that container's server.
     pub databases: BTreeMap<Name, Db>,
 }
 
@@ -29,7 +29,7 @@ pub struct Site {
     pub backend: String,
     pub https: bool,
     pub acme: Option<Acme>,
-    /// The image for a web server, if there was none.
+    /// The image for a new web server, if none existed.
     pub image: Option<String>,
 }
 
@@ -48,14 +48,16 @@ fn webservers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Webserver)>
         .filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None })
 }
 
-/// The web server that has a site, else the first that answers at port 80 of its server.
+/// Returns the web server that has a site for `host`, or else the first that publishes port 80.
 pub fn webserver<'a>(state: &'a ClusterState, host: &str) -> Option<(&'a Name, &'a Webserver)> {
     let has = webservers(state).find(|(_, own)| own.sites.contains_key(host));
     has.or_else(|| webservers(state).find(|(_, own)| own.publish.contains(&port(80))))
 }
 
-/// A part as a managed database, whose volume it remembers then. Images of the engines' makers, and parts whose data is from before there
-/// were managed databases, stay plain containers: their data is laid out differently.
+/// Converts a part to a managed database, and records the database's volume in the part.
+///
+/// Returns `None` for parts that use the engine's upstream image, and for parts whose data predates managed databases. Those stay
+/// plain containers, because their data has a different layout.
 pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&AppRecord>) -> Option<Db> {
     let serves = one.part.app.provider.as_ref().filter(|_| one.part.serves.is_some() && one.part.packages)?;
     let engine = [Engine::Mysql, Engine::Postgresql].into_iter().find(|engine| engine.as_str() == serves.engine.as_str())?;
@@ -75,7 +77,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
         server: state.servers.keys().next()?.clone(),
         replica: None,
         image: ImageRef { name: one.part.image(), digest: None },
-        // The app may be made anew on any server.
+        // The app may be recreated on any server.
         allow: vec![state.cluster.as_ref()?.range],
         clients: Vec::new(),
         databases: account.databases.clone(),
@@ -94,7 +96,7 @@ pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&
 }
 
 impl Managed {
-    /// The decision that makes one part of an app.
+    /// Returns the decision that creates one part of an app, as a managed database or a plain container.
     pub fn part(&self, control: &Control, cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
         match self.databases.get(&spec.name) {
             Some(db) => upsert(
@@ -113,7 +115,8 @@ impl Managed {
 }
 
 impl Site {
-    /// The decision that publishes it. A new web server goes to the first server that has its ports free, `here` if that can be.
+    /// Returns the decision that publishes the site. A new web server goes to the first server with free ports, preferring
+    /// `here`.
     pub fn publish(&self, control: &Control, cached: &CachedState, here: Option<&Name>) -> Result<Decision> {
         let state = &cached.state;
         if let Some((name, own)) = webserver(state, &self.host) {
@@ -161,7 +164,7 @@ impl Site {
     }
 }
 
-/// The decision that removes the site of an app that is forgotten. The web server stays, for others.
+/// Returns the decision that removes the site of a deleted app. The web server stays for other sites.
 pub fn unpublish(control: &Control, cached: &CachedState, record: &AppRecord) -> Result<Decision> {
     let host = record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default();
     let Some((name, own)) = webserver(&cached.state, &host) else { return Ok(Decision::default()) };

@@ -1,8 +1,9 @@
-//! Apps of the store that were got: remembered, so that they can be had again with their data and passwords.
+//! Apps installed from the app store. Their records are retained, so that an app can be installed again with its data and
+//! passwords.
 //!
-//! What an app is made of is decided in `catalogue`. Its parts become containers in one commit with the record, so that an app is there as
-//! a whole or not at all, whoever dies meanwhile. A record takes the place of the one before it only, and none is forgotten while its
-//! containers are there.
+//! `catalogue` decides what an app consists of. Its containers are created in the same commit as its record, so an app exists
+//! completely or not at all, even after a crash. A record can only replace its direct predecessor, and cannot be deleted while
+//! its containers exist.
 
 mod get;
 pub mod install;
@@ -75,14 +76,14 @@ async fn put_record(
         if cached.state.apps.get(&name).is_some_and(|stored| stored.making.is_some()) {
             return Err(Error::conflict(format!("app {name} is being installed")).hint("repeat the request when that is done"));
         }
-        // Only the manager starts an installation, because a failed one removes containers and volumes.
+        // Only the manager may start an installation, because a failed one removes containers and volumes.
         let record = admit(&cached.state, &AppRecord { making: None, ..record.clone() })?;
         Decision::with_summary(format!("remember app {name}")).put(cached, store_key::for_name(store_key::APPS, &name), &record)
     });
     ([super::deprecated::HEADER], changed.await.map(Json).map_err(ApiError))
 }
 
-/// All that is written for an app.
+/// Everything that is written to the store for an app.
 #[derive(Clone, Copy)]
 struct AppObjects<'a> {
     record: &'a AppRecord,
@@ -90,7 +91,7 @@ struct AppObjects<'a> {
     managed: &'a managed::Managed,
 }
 
-/// Remembers an app, and makes its containers and services, in one step. Gives the containers as they are made.
+/// Stores an app's record and creates its containers and managed services, in one commit. Returns the admitted containers.
 async fn commit(
     control: &Control,
     here: Option<&Name>,
@@ -116,7 +117,7 @@ async fn commit(
     Ok(made.into_inner().ignore_poison())
 }
 
-/// The containers as they are to be made, each admitted as if those before it were there.
+/// Admits an app's containers in order, each as if the earlier ones already existed.
 fn admit_containers(
     state: &ClusterState,
     requested: &[ContainerSpec],
@@ -136,7 +137,8 @@ fn admit_containers(
         seen.containers.insert(spec.name.clone(), spec.clone().into());
         out.push(spec);
     }
-    // They are placed one after the other, and the first must not take the only place of another.
+    // Pin each container to its predicted server. They are placed one after the other, and the first must not take the only
+    // server that fits another.
     let names: Vec<Name> = out.iter().map(|spec| spec.name.clone()).collect();
     let mut places = admit::predict_servers(&seen, &names, now);
     for spec in &mut out {
@@ -145,7 +147,7 @@ fn admit_containers(
     Ok(out)
 }
 
-/// The record, if it comes after the one there is and fits it.
+/// Validates an app's record: it must have the next generation, and its volumes must not belong to another app.
 fn admit(state: &ClusterState, record: &AppRecord) -> api::Result<AppRecord> {
     let name = &record.name;
     let before = state.apps.get(name).map_or(0, |before| before.generation);
@@ -170,14 +172,14 @@ fn volumes_of(record: &AppRecord) -> impl Iterator<Item = &String> + Clone {
     record.parts.iter().flat_map(|part| part.volumes.keys())
 }
 
-/// What of an app is forgotten.
+/// Options for deleting an app's record.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(rename = "Forgetting")]
 pub struct DeleteAppQuery {
-    /// Leave its volumes where they are.
+    /// Keep the app's volumes.
     #[serde(default)]
     keep_volumes: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
@@ -204,7 +206,7 @@ async fn delete_app(
     Ok(Json(changed.await?))
 }
 
-/// The record of an app none of whose containers is there.
+/// Returns the record of an app, or an error if any of its containers still exists.
 fn find_unused_record(cached: &CachedState, name: &Name) -> api::Result<Arc<AppRecord>> {
     let state = &cached.state;
     let record = find(state, name)?;
@@ -221,11 +223,11 @@ fn find_unused_record(cached: &CachedState, name: &Name) -> api::Result<Arc<AppR
     }
 }
 
-/// Removes an app's volumes where they are. A server that is gone for good has taken its own with it.
+/// Deletes an app's volumes from their servers. Skips servers that have left the cluster.
 async fn remove_volumes(control: &Control, state: &ClusterState, record: &AppRecord) -> api::Result<()> {
     let alive = |server: &Name| state.liveness(server) == Liveness::Alive;
-    // Of one that has just been made nobody may have written down yet where it was.
-    // A managed database also leaves data on the servers of its replicas and former primaries.
+    // The server of a newly created part may not be recorded yet, so all live servers are tried. A managed database also leaves
+    // data on the servers of its replicas and former primaries.
     let homes = |part: &AppPart| {
         let is_anywhere =
             part.server.is_none() || part.volumes.contains_key(&api::primitives::name::database_volume(&part.container));

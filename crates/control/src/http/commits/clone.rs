@@ -1,4 +1,4 @@
-//! Clones of containers. A clone gets copies of the original's volumes, under names of its own.
+//! Clones containers. A clone gets copies of the original's volumes under new names.
 
 use super::{
     super::{
@@ -43,13 +43,13 @@ use std::{
 };
 use wire::server::{ApiError, Body};
 
-/// A clone that is asked for.
+/// A requested clone, with the spec and volume names derived from the original.
 struct ClonePlan {
     subject: Subject,
     request: CloneRequest,
-    /// The new container, before its image is there.
+    /// The spec of the new container, before its image exists.
     spec: ContainerSpec,
-    /// The names of the copies, by the names of the original's volumes.
+    /// Maps the name of each of the original's volumes to the name of its copy.
     volumes: BTreeMap<String, String>,
 }
 
@@ -61,7 +61,7 @@ pub async fn clone(
     wait_for_reports(&control).await;
     let state = state_with_liveness(&control).await;
     let clone_plan = ClonePlan::new(&state, image_commit::resolve_subject(&state, &target.parse()?)?, request);
-    // What cannot be is refused before anything is read.
+    // Reject an invalid request before any files are read.
     let by_transfer = clone_plan.transfer(&control.cache.current())?.is_some();
     if !by_transfer {
         clone_plan.check_commit(&state)?;
@@ -81,7 +81,7 @@ pub async fn clone(
 impl ClonePlan {
     fn new(state: &ClusterState, subject: Subject, request: CloneRequest) -> Self {
         let mut template = subject.template.as_ref().clone();
-        // A port of a server leads to one container: the one that was there first.
+        // A host port can route to only one container, so the original keeps its ports.
         template.publish.clear();
         admit::network_attach::clear_addresses(&mut template);
         let mut volumes = BTreeMap::new();
@@ -118,7 +118,8 @@ impl ClonePlan {
         std::iter::once(first).chain(copies).chain(warnings).collect()
     }
 
-    /// The checked transfer that copies a lone container with volumes, as `push` does. None for anything else.
+    /// Returns the validated transfer that copies a standalone container with volumes, as `roost push` does. Returns `None` for
+    /// any other container.
     fn transfer(&self, cached: &CachedState) -> Result<Option<Transfer>> {
         let source = find_standalone(cached, &self.subject.name.parse()?).ok().filter(|_| !self.volumes.is_empty());
         let Some(source) = source else { return Ok(None) };
@@ -133,7 +134,7 @@ impl ClonePlan {
         admit::transfer::check(&cached.state, &transfer, now()).map(|()| Some(transfer))
     }
 
-    /// Runs the transfer to its end. Returns the original's image, on which the clone runs too.
+    /// Runs the transfer to completion. Returns the original's image, which the clone uses too.
     async fn by_transfer(&self, control: &Control) -> Result<ImageRecord> {
         let (state, id) = (control.cache.current().state, AtomicU64::new(0));
         let decide = |cached: &CachedState| {
@@ -167,7 +168,7 @@ impl ClonePlan {
         admit::container::create(state, self.spec.clone(), now()).map(drop)
     }
 
-    /// Makes an image of the original and clones its volumes on its server. A failure deletes the copies again.
+    /// Commits the original to an image and clones its volumes on its server. On failure, the copied volumes are deleted.
     async fn by_commit(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         let _coming = images::block_pruning(control).await;
         let image = image_commit::commit_with_generated_name(control, &self.subject, self.request.pause, progress).await?;
@@ -210,7 +211,8 @@ impl ClonePlan {
     }
 }
 
-/// How a transfer has ended. A failed one counts as ended while its cleanup waits for a lost server.
+/// Returns a transfer's result, or `None` while it is running. A failed transfer counts as ended if its cleanup is waiting for a
+/// lost server.
 fn transfer_outcome(cached: &CachedState, id: &str) -> Option<Result<()>> {
     let error = match cached.state.transfers.get(id) {
         Some(open) => Some(open.view.error.clone().filter(|_| cached.state.liveness(&open.view.to) == Liveness::Lost)?),
@@ -219,7 +221,8 @@ fn transfer_outcome(cached: &CachedState, id: &str) -> Option<Result<()>> {
     Some(error.map_or(Ok(()), Err))
 }
 
-/// The record of the image that a container runs. If the image has lost its name, the record has only the container's reference.
+/// Returns the record of the image that a container runs. If no image name refers to it any more, the record holds only the
+/// container's image reference.
 fn image_of(state: &ClusterState, subject: &Subject) -> Result<ImageRecord> {
     let image = &subject.template.containers.first().ok_or_else(|| Error::failed("the pod has no containers"))?.image;
     let digest = image.digest.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Images, clones and snapshots of containers as they stand.
+//! The routes that create images, clones and snapshots from a container's current files.
 
 mod clone;
 mod snapshots;
@@ -68,7 +68,7 @@ async fn commit(
     }))
 }
 
-/// The snapshot with one more image.
+/// Returns a copy of the cluster state that includes `image`.
 pub fn state_with_image(state: &ClusterState, image: &ImageRecord) -> ClusterState {
     let mut more = state.clone();
     more.images.insert(image.name.clone(), Arc::new(image.clone()));
@@ -124,7 +124,7 @@ async fn restore(
         let spec = find_standalone(cached, &target)?;
         let spec = ContainerSpec { power: power.unwrap_or(spec.power), ..spec.as_ref().clone() };
         let found = admit::snapshot::find(&cached.state, &spec.name, &name)?;
-        // A name of its own for the same content, so that the snapshot can be deleted while the container lives on it.
+        // Give the same content a second name, so that the snapshot can be deleted while the container runs from it.
         let image =
             ImageRecord { name: image_commit::commit_image_name(spec.name.as_str(), &found.digest), ..found.as_ref().clone() };
         let fresh = admit::snapshot::restore(&cached.state, &spec, &image, now())?;
@@ -145,13 +145,13 @@ async fn restore(
     Ok(Json(changed))
 }
 
-/// The cluster as it would be with the job's base committed: what the job is then made of is the base as it stands.
+/// Commits the base container of a job, and returns the image that the job is to run.
 pub async fn commit_base(control: &Control, base: &Target) -> Result<ImageRecord> {
     let subject = image_commit::resolve_subject(&control.cache.current().state, base)?;
     image_commit::commit_with_generated_name(control, &subject, true, &no_progress()).await
 }
 
-/// Says what else can be done when the container a job was made of cannot be read.
+/// Adds context and a hint to the error when a job's base container cannot be committed.
 pub fn base_commit_error(error: Error, job: &Name) -> Error {
     let hint = format!("or upgrade to an image: roost job upgrade {job} --image <image>");
     Error { message: format!("job {job} was made of a container, and {}", error.message), hint: Some(hint), ..error }

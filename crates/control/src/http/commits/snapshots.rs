@@ -1,4 +1,4 @@
-//! Snapshots of containers that include their volumes, expire, or are taken on a schedule.
+//! Container snapshots, which may include volumes, expire, or be taken on a schedule.
 
 use super::{
     super::{
@@ -31,7 +31,7 @@ use axum::{
 use std::collections::BTreeSet;
 use wire::server::Body;
 
-/// A snapshot that may be taken.
+/// An admitted request for a snapshot that has not been taken yet.
 pub struct PendingSnapshot {
     pub container: Name,
     pub name: String,
@@ -70,7 +70,7 @@ impl PendingSnapshot {
     }
 }
 
-/// Deletes a snapshot, with those of its volumes.
+/// Deletes a container snapshot and the volume snapshots that belong to it.
 pub async fn delete_snapshot(control: &Control, image: &ImageRecord, query: DryRun) -> Result<ChangeSummary> {
     if let Some(order) = Snapshots::from_labels(&image.config.labels).filter(|_| !query.dry_run) {
         let _allowed = images::delete(control, image, DryRun { dry_run: true }).await.map_err(|error| error.0)?;
@@ -88,7 +88,8 @@ pub async fn delete_snapshot(control: &Control, image: &ImageRecord, query: DryR
     Ok(images::delete(control, image, query).await.map_err(|error| error.0)?.0)
 }
 
-/// Stops a container and restores its volumes. It stays stopped, because its own files are still the newer ones.
+/// Stops a container and restores its volumes. The container stays stopped, because its root file system has not been restored
+/// yet.
 pub async fn restore_volumes(control: &Control, spec: &ContainerSpec, order: &Snapshots) -> Result<()> {
     let state = control.cache.current().state;
     let server = image_commit::resolve_subject(&state, &spec.name.as_str().parse()?)?.server;

@@ -1,4 +1,5 @@
-//! Builds: the client's archive goes to the agent of a server, with the cluster's images told in its first member.
+//! Image builds. The client's archive is forwarded to an agent, after the cluster's images have been added to the request in its
+//! first member.
 
 use super::{PruneBlocker, StreamResult, block_pruning, store_record};
 use crate::{Control, agents::with_server_name, image_commit::Progress, proxy};
@@ -24,11 +25,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_util::io::StreamReader;
 use wire::client::Lines;
 
-/// Query of a build.
+/// The query parameters of a build.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Building")]
 pub struct BuildQuery {
-    /// On which server; the manager's own when absent.
+    /// The server that runs the build. Default: the manager's server.
     #[serde(default)]
     server: Option<Name>,
 }
@@ -41,7 +42,7 @@ pub async fn build(State(control): State<Control>, Query(query): Query<BuildQuer
     Ok(super::stream_image_task(&control.clone(), |progress| async move { begun.finish(&control, &progress).await }))
 }
 
-/// A build that is under way.
+/// A build that is running on an agent.
 pub struct RunningBuild {
     _prune_blocker: PruneBlocker,
     name: String,
@@ -49,7 +50,7 @@ pub struct RunningBuild {
     lines: Lines<ImageProgress>,
 }
 
-/// Has an agent begin to build what is asked for, of the files in an archive.
+/// Starts a build on an agent. `files` is the archive with the build context.
 pub async fn start<R>(control: &Control, server: Option<&Name>, mut request: BuildRequest, files: R) -> Result<RunningBuild>
 where
     R: AsyncRead + Send + Unpin + 'static,
@@ -69,14 +70,14 @@ where
 }
 
 impl RunningBuild {
-    /// Passes on what is said, until the image has a name.
+    /// Forwards the build's progress, then stores the resulting image under its name.
     pub async fn finish(self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         let image = forward_progress(self.lines, &self.server, progress).await?;
         store_record(control, ImageRecord { name: self.name, ..image }).await
     }
 }
 
-/// The request, from the archive's first member.
+/// Reads the build request from the archive's first member.
 async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequest> {
     let cut = |error: std::io::Error| Error::usage(format!("what was sent is no build: {error}"));
     let mut header = [0; BLOCK];
@@ -89,13 +90,13 @@ async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Result<BuildRequ
     serde_json::from_slice(json).map_err(|error| Error::usage(format!("what was sent is no build: {REQUEST_MEMBER}: {error}")))
 }
 
-/// Digests by name of what servers can run.
+/// Returns the digest of every runnable image, by name.
 fn runnable_images(state: &ClusterState) -> std::collections::BTreeMap<String, String> {
     let usable = state.images.values().filter(|record| record.unusable.is_none());
     usable.map(|record| (record.name.clone(), record.digest.clone())).collect()
 }
 
-/// Passes on what the agent says. When nobody listens any more, the agent is no longer listened to, and so gives up.
+/// Forwards the agent's progress lines. If the client disconnects, the stream from the agent is dropped, which cancels the build.
 async fn forward_progress(mut lines: Lines<ImageProgress>, server: &Name, progress: &Progress) -> Result<ImageRecord> {
     loop {
         let line = tokio::select! {
@@ -107,7 +108,7 @@ async fn forward_progress(mut lines: Lines<ImageProgress>, server: &Name, progre
             ImageProgress::Done { image } => return Ok(*image),
             ImageProgress::Failed { error } => return Err(error),
             line @ (ImageProgress::Step { .. } | ImageProgress::Output { .. }) => drop(progress.send(line).await),
-            // Somebody who reads too slowly misses some, never the end.
+            // A slow client misses some progress lines, but never the final result.
             line => drop(progress.try_send(line)),
         }
     }

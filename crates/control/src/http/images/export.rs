@@ -1,4 +1,4 @@
-//! The ways out: to a registry, and as an archive.
+//! Exports images, by pushing them to a registry or as an archive.
 
 use super::{JsonResult, StreamResult, admit, start_on_agent};
 use crate::{Control, agents::with_server_name, proxy};
@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use wire::server::Body;
 
-/// A server that has the content: this one if it can be, since it has what was pushed as well.
+/// Returns a server that has the image's content. Prefers the manager's server, which also has pushed manifests.
 fn holder(control: &Control, state: &ClusterState, record: &ImageRecord) -> Result<Name> {
     let has = |server: &Name| state.reports.get(server).is_some_and(|report| report.images.contains(&record.digest));
     if record.unusable.is_some() || has(&control.server) {
@@ -27,7 +27,7 @@ fn holder(control: &Control, state: &ClusterState, record: &ImageRecord) -> Resu
     }
     let alive = |server: &&Name| has(server) && crate::admit::container::check_server_alive(state, server).is_ok();
     let found = state.reports.keys().find(alive).cloned();
-    // One that was pushed a moment ago may not be unpacked yet.
+    // An image that was pushed a moment ago may not be unpacked, and so not be reported, yet.
     Ok(found.unwrap_or_else(|| control.server.clone()))
 }
 
@@ -60,11 +60,11 @@ pub async fn history(State(control): State<Control>, Path(name): Path<String>) -
     Ok(Json(told.map_err(|error| with_server_name(&server, error))?))
 }
 
-/// How it leaves.
+/// The query parameters for exporting an image.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Export")]
 pub struct ExportQuery {
-    /// Form of the archive.
+    /// The format of the archive.
     #[serde(default)]
     format: ArchiveFormat,
 }

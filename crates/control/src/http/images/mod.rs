@@ -1,4 +1,4 @@
-//! Images: content goes to an agent's store, the name goes into the cluster's.
+//! The image routes. An image's content goes to an agent's content store, and its name to the cluster's store.
 
 pub mod build;
 pub mod export;
@@ -40,9 +40,9 @@ use wire::{
     server::{ApiError, Body, receiver_stream},
 };
 
-/// Lines of progress on their way to a caller; more are left out, never the last.
+/// The number of progress lines buffered for a client. Further ones are dropped, except for the final line.
 pub const PROGRESS_BUFFER: usize = 64;
-/// The copies of a base system are waited for so long.
+/// The longest wait for a new base image to be copied to other servers.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long [`pull_through_outage`] starts new attempts: about as long as a registry needs to restart.
 const OUTAGE_WAIT: Duration = Duration::from_secs(10);
@@ -75,13 +75,13 @@ async fn show(State(control): State<Control>, Path(name): Path<String>) -> JsonR
     Ok(Json(admit::image::find(&state, &name)?.clone()))
 }
 
-/// Query of an import.
+/// The query parameters for importing or loading images.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Import")]
 pub struct ImportQuery {
-    /// Name of the image; of images loaded from an archive, of one that has none there.
+    /// The name of the image. When loading an archive, the name for an image that has none in it.
     name: String,
-    /// To which server; the manager's own when absent.
+    /// The server that receives the image. Default: the manager's server.
     #[serde(default)]
     server: Option<Name>,
 }
@@ -118,7 +118,7 @@ async fn load(State(control): State<Control>, Query(query): Query<ImportQuery>, 
     }))
 }
 
-/// Hands an archive on to a server's store.
+/// Forwards an uploaded archive to a server's content store.
 async fn forward_archive(
     control: &Control,
     verb: &str,
@@ -138,7 +138,7 @@ async fn pull(State(control): State<Control>, Body(request): Body<PullRequest>) 
     Ok(stream_image_task(&control.clone(), |progress| async move { arrival.finish(&control, &progress).await }))
 }
 
-/// Begins to pull an image.
+/// Starts pulling an image.
 pub async fn start_pull(control: &Control, request: PullRequest) -> Result<IncomingImage> {
     let name = normalise(&request.image)?;
     let pulled = Some(Pulled { reference: name.clone(), insecure: request.insecure });
@@ -150,7 +150,7 @@ pub async fn start_pull(control: &Control, request: PullRequest) -> Result<Incom
     Ok(IncomingImage { _prune_blocker: coming, name, lines, pulled })
 }
 
-/// What is asked of a registry, and how that one is reached.
+/// Adds the cluster's settings for the image's registry (connection, mirrors, TLS) to a pull request.
 pub fn with_registry_settings(cached: &CachedState, request: PullRequest) -> PullRequest {
     let way = cached.registry.for_image(&request.image);
     PullRequest { connection: way.connection(), mirrors: way.mirrors, insecure: way.insecure || request.insecure, ..request }
@@ -178,7 +178,7 @@ pub async fn pull_through_outage(control: &Control, request: &PullRequest, progr
     }
 }
 
-/// Tags that the registry in an image's name has of it.
+/// Lists the tags of an image's repository in its registry.
 async fn tags(State(control): State<Control>, Body(request): Body<PullRequest>) -> StreamResult {
     normalise(&request.image)?;
     let cached = control.cache.current();
@@ -198,7 +198,7 @@ async fn bootstrap(State(control): State<Control>, Body(request): Body<Bootstrap
     }))
 }
 
-/// Begins to make a base system.
+/// Starts building a base image from a distribution's packages.
 pub async fn start_bootstrap(control: &Control, request: BootstrapRequest) -> Result<IncomingImage> {
     let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
     let name = normalise(&name)?;
@@ -209,8 +209,8 @@ pub async fn start_bootstrap(control: &Control, request: BootstrapRequest) -> Re
     Ok(IncomingImage { _prune_blocker: coming, name, lines, pulled: None })
 }
 
-/// Waits until other servers have it as well: containers of a base system are soon everywhere, and would each wait for it. No error
-/// when it takes too long, for the image is there.
+/// Waits until other servers have a new base image too. Containers of it will soon run everywhere, and each would otherwise wait
+/// for the copy. A timeout is not an error, because the image exists.
 async fn wait_for_copies(control: &Control, image: &ImageRecord, progress: &Progress) {
     let copied =
         |cached: &CachedState| plan::is_replicated(&cached.state, image) || !cached.state.images.contains_key(&image.name);
@@ -224,14 +224,14 @@ async fn wait_for_copies(control: &Control, image: &ImageRecord, progress: &Prog
     }
 }
 
-/// While it is held nothing is pruned: content may be here that no name leads to yet.
+/// Blocks pruning while it is held, because content may exist that no image name refers to yet.
 pub type PruneBlocker = OwnedRwLockReadGuard<()>;
 
 pub async fn block_pruning(control: &Control) -> PruneBlocker {
     Arc::clone(&control.prune_lock).read_owned().await
 }
 
-/// Asks the agent of a server for long work on images.
+/// Starts a long-running image operation on a server's agent, and returns its stream of progress lines.
 async fn start_on_agent<B: serde::Serialize, T: DeserializeOwned>(
     agent: &Client,
     server: &Name,
@@ -244,7 +244,7 @@ async fn start_on_agent<B: serde::Serialize, T: DeserializeOwned>(
     agent.lines(Method::POST, &path, Some(body), &headers).await.map_err(|error| with_server_name(server, error))
 }
 
-/// An image on its way to a server.
+/// An image that a server is pulling, importing or bootstrapping.
 pub struct IncomingImage {
     _prune_blocker: PruneBlocker,
     name: String,
@@ -253,7 +253,7 @@ pub struct IncomingImage {
 }
 
 impl IncomingImage {
-    /// Passes progress on; the content's arrival becomes a name in the cluster's store before anybody is told.
+    /// Forwards progress until the content has arrived. Stores the image's name in the cluster's store before returning.
     pub async fn finish(mut self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         while let Some(line) = self.lines.next().await {
             match line? {
@@ -272,8 +272,8 @@ fn server_disconnected() -> Error {
     Error::new(Kind::Unreachable, "the server that fetched the image went away")
 }
 
-/// Does it as a task of its own, so that what was begun is finished though nobody listens any more. Its progress, and the end
-/// of it, are the answer.
+/// Runs `work` in its own task, so that it finishes even if the client disconnects. The response streams its progress and then
+/// the resulting image.
 pub fn stream_image_task<F, Fut>(control: &Control, work: F) -> Response
 where
     F: FnOnce(Progress) -> Fut,
@@ -285,7 +285,7 @@ where
     })
 }
 
-/// The same for work with an end of its own.
+/// Like [`stream_image_task`], for work that produces its own final progress line.
 fn stream_progress_task<F, Fut>(control: &Control, work: F) -> Response
 where
     F: FnOnce(Progress) -> Fut,
@@ -294,7 +294,7 @@ where
     stream_task(control, |error| ImageProgress::Failed { error }, work)
 }
 
-/// The same for work of any kind.
+/// Runs `work` in its own task, and streams its progress and result as NDJSON. `failed` converts an error to the final line.
 pub fn stream_task<T, F, Fut>(control: &Control, failed: fn(Error) -> T, work: F) -> Response
 where
     T: serde::Serialize + Send + Sync + 'static,
@@ -309,12 +309,12 @@ where
     wire::server::ndjson(receiver_stream(receiver))
 }
 
-/// For work whose progress nobody is shown.
+/// Returns a progress channel that discards everything sent to it.
 pub fn no_progress() -> Progress {
     mpsc::channel(1).0
 }
 
-/// Gives content a name.
+/// Stores an image record, which gives the content a name.
 pub async fn store_record(control: &Control, image: ImageRecord) -> Result<ImageRecord> {
     let written = change(control, false, |cached| {
         let key = format!("{}{}", store_key::IMAGES, image.name);
@@ -332,7 +332,7 @@ async fn remove(
     delete(&control, &record, query).await
 }
 
-/// Deletes an image by its record, unless somebody needs it.
+/// Deletes an image, unless a container, job or database needs it.
 pub async fn delete(control: &Control, record: &ImageRecord, query: DryRun) -> JsonResult<ChangeSummary> {
     let changed = change(control, query.dry_run, |cached| {
         admit::image::find(&cached.state, &record.name)?;
@@ -351,8 +351,10 @@ pub async fn delete(control: &Control, record: &ImageRecord, query: DryRun) -> J
     Ok(Json(changed))
 }
 
-/// Has every server remove content that no name leads to any more, in a moment when none is on its way: what comes may be the same, and has
-/// no name yet. Nobody waits for such a moment; if none comes soon, the content stays until the next time.
+/// Removes unreferenced content from every server.
+///
+/// The removal needs a moment when no image is arriving, because a new image may have the same content and no name yet. The
+/// caller does not wait for such a moment. If none comes soon, the content stays until the next prune.
 pub async fn remove_unused_content(control: &Control, digest: &str) {
     if let Ok(_alone) = Arc::clone(&control.prune_lock).try_write_owned() {
         return remove_everywhere(control, digest).await;
@@ -365,14 +367,14 @@ pub async fn remove_unused_content(control: &Control, digest: &str) {
     });
 }
 
-/// One that does not answer keeps it until the next time.
+/// Asks every server that has the content to remove it. An unreachable server keeps it until the next prune.
 async fn remove_everywhere(control: &Control, digest: &str) {
     let cached = control.cache.current();
     if prune::needed_digests(&cached).contains(digest) {
         return;
     }
     let (state, path) = (&cached.state, &format!("{}/{digest}", path::IMAGES));
-    // Manifests that are no images of a server stand in no report; they are on this one.
+    // Manifests that are not runnable images appear in no report, and are stored on the manager's server.
     let holders = state
         .reports
         .iter()

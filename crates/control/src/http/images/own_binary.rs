@@ -1,4 +1,4 @@
-//! The image of the manager's own program, which containers of ours are made from. It is made when the first one needs it.
+//! The image that contains the manager's own binary, which Roost's own containers run. It is created when the first one needs it.
 
 use super::{ImportQuery, IncomingImage, block_pruning, forward_archive};
 use crate::Control;
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 /// Where Debian and Red Hat systems keep their trusted CAs.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// Makes it, unless it was made after this program was installed. Containers that exist keep the image that they have.
+/// Creates the image, unless it was created after this binary was installed. Existing containers keep their image.
 pub async fn ensure_image(control: &Control) -> Result<()> {
     let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
     if control.cache.current().state.images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
@@ -29,7 +29,7 @@ pub async fn ensure_image(control: &Control) -> Result<()> {
         .map(drop)
 }
 
-/// The program as `/roost`, with the libraries it needs, if it was built with any.
+/// Builds an archive with this binary as `/roost` and its shared libraries, if it has any.
 fn archive() -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut out = Archive::new(&mut bytes);
@@ -40,7 +40,7 @@ fn archive() -> io::Result<Vec<u8>> {
     add("roost".to_owned(), &fs::read("/proc/self/exe")?)?;
     for library in libraries(&fs::read_to_string("/proc/self/maps")?) {
         let (content, name) = (fs::read(&library)?, library.rsplit('/').next().unwrap_or_default());
-        // The kernel looks for the loader in one of the two, and the loader for the others in the first.
+        // The kernel looks for the loader in `lib` or `lib64`, and the loader looks for the other libraries in `lib`.
         for folder in ["lib", "lib64"] {
             add(format!("{folder}/{name}"), &content)?;
         }
@@ -53,13 +53,14 @@ fn archive() -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Shared libraries among the files that a process has in its memory.
+/// Returns the shared libraries in the text of `/proc/self/maps`.
 fn libraries(maps: &str) -> BTreeSet<String> {
     let files = maps.lines().filter_map(|line| line.split_ascii_whitespace().nth(5));
     files.filter(|file| file.starts_with('/') && file.contains(".so")).map(str::to_owned).collect()
 }
 
-/// The cluster as a dry run sees it, if `assume`: with this image, which a real run would have made first.
+/// Returns the cluster state for a dry run. If `assume` is set, it includes a placeholder for this image, which a real run would
+/// have created first.
 pub fn state_for_dry_run(state: &api::ClusterState, assume: bool) -> api::ClusterState {
     let mut seen = state.clone();
     if assume && !seen.images.contains_key(ROOST_IMAGE) {

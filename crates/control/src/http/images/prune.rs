@@ -1,4 +1,4 @@
-//! What nothing needs goes: content on every server, and, when asked for, names nothing is made from.
+//! Prunes unused image content on every server and, on request, unused image names.
 
 use super::{JsonResult, Lines, start_on_agent};
 use crate::{
@@ -27,34 +27,35 @@ use tokio::{
     time::timeout,
 };
 
-/// A manifest without a tag stays so long: whoever pushed it may be about to push the index that names it.
+/// How long an untagged manifest is retained. The client may be about to push the index that refers to it.
 const UNTAGGED_RETENTION: Span = Span::seconds(3600);
 
-/// Pruning waits so long for a moment when no image is on its way. Whoever has more patience asks again.
+/// How long pruning waits for a moment when no image is arriving. A client that wants to wait longer retries.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// And looks so often.
+/// The interval between attempts to take the prune lock.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A server may take so long to end copies that are on their way to it, and to put out of sight what nothing needs.
+/// How long a server may take to finish incoming copies and to move unused content out of its store.
 pub const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// So long the answer waits for disks: a minute less than a client waits for an answer ([`wire::client::ANSWER_TIMEOUT`]).
+/// How long the response waits for servers to delete the files: a minute less than the client's timeout
+/// ([`wire::client::ANSWER_TIMEOUT`]).
 const DELETE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// How much is to go.
+/// The query parameters for pruning images.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Pruning")]
 pub struct PruneQuery {
-    /// Also names of images that nothing is made from.
+    /// Also delete the names of images that no container or job uses.
     #[serde(default)]
     all: bool,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
 
-/// Digests of everything that must stay: what a name leads to, what was pushed, what containers and jobs are made from or could
-/// be rolled back to.
+/// Returns the digests of all content that must stay: named images, pushed manifests, and the images that containers and jobs use
+/// or could be rolled back to.
 pub fn needed_digests(cached: &CachedState) -> BTreeSet<String> {
     let state = &cached.state;
     let named = state.images.values().flat_map(|record| record.index.iter().chain([&record.digest]).cloned());
@@ -80,7 +81,7 @@ pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuer
     if asked.dry_run {
         return Ok(Json(Pruned { names, freed: Bytes(0) }));
     }
-    // On its own, so that nothing is named again before every server is done with what was unneeded, though nobody listens.
+    // Use a separate task, so that the lock is held until every server has swept its content, even if the client disconnects.
     let (sender, receiver) = oneshot::channel();
     let own = control.clone();
     control.scope.job(async move {
@@ -90,7 +91,7 @@ pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuer
     Ok(Json(Pruned { names, freed }))
 }
 
-/// Waits for a moment when no image is on its way. Those that come meanwhile do not wait for this.
+/// Takes the prune lock at a moment when no image is arriving. It polls, so that images that arrive meanwhile are not blocked.
 pub async fn lock_for_pruning(control: &Control) -> Result<OwnedRwLockWriteGuard<()>> {
     let gap = async {
         loop {
@@ -103,7 +104,8 @@ pub async fn lock_for_pruning(control: &Control) -> Result<OwnedRwLockWriteGuard
     timeout(LOCK_TIMEOUT, gap).await.map_err(|_| Error::conflict(TRANSFERS_IN_PROGRESS))
 }
 
-/// Has all servers remove what is not needed, at once. Images may come again as soon as it is out of sight on each.
+/// Asks all servers concurrently to remove unused content, and returns the bytes freed. Releases the lock once each server has
+/// moved that content out of its store.
 async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -> Bytes {
     let cached = control.cache.current();
     let keep: Vec<String> = needed_digests(&cached).into_iter().collect();
@@ -117,7 +119,7 @@ async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -
         });
     let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
     drop(lock);
-    // An answer begins when nothing else is in sight; its one line is the number of bytes that went.
+    // An agent's response starts once the content is out of its store. Its only line is the number of bytes deleted.
     let leaving = swept.into_iter().map(|(server, left)| async move {
         let freed = match left {
             Ok(mut left) => {
@@ -135,7 +137,7 @@ async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -
     Bytes(join_all(leaving).await.into_iter().sum())
 }
 
-/// Names and manifests that go.
+/// Returns the decision that deletes unused image names and manifests.
 fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
     let state = &cached.state;
     let (mut decision, mut gone) = (Decision::default(), BTreeSet::new());
@@ -150,7 +152,7 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
     let now = Timestamp(base::env::now_millis());
     let left = state.images.values().filter(|record| !gone.contains(record.name.as_str()));
     let mut needed: BTreeSet<&str> = left.flat_map(|record| [record.digest.as_str(), record.target()]).collect();
-    // What an index that stays consists of stays, and so does what is about something that stays.
+    // Retain the manifests of a retained index, and the manifests whose subject is retained.
     for _ in 0..3 {
         let stays = |record: &&Arc<ManifestRecord>, needed: &BTreeSet<&str>| {
             let held = &record.held;
@@ -170,7 +172,7 @@ fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
     Decision { unchanged: decision.writes.is_empty(), ..decision }
 }
 
-/// Something is made from it, or could be rolled back to it.
+/// Whether a container, job or database uses this digest or could be rolled back to it.
 fn in_use(cached: &CachedState, digest: &str) -> bool {
     let state = &cached.state;
     let lone = state.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));

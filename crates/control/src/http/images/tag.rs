@@ -1,4 +1,4 @@
-//! Another name for an image that is here.
+//! Adds another name to an existing image.
 
 use super::{Body, ChangeSummary, Decision, DryRun, ImageRecord, JsonResult, Path, State, change, normalise};
 use crate::{Control, admit};
@@ -8,11 +8,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// The other name.
+/// A request to give an image another name.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "Tagging")]
 pub struct TagImageRequest {
-    /// As in `web:2`. One that leads to another image leads to this one from now on.
+    /// The new name, such as `web:2`. If it refers to another image, it is moved to this one.
     to: String,
 }
 
@@ -28,7 +28,7 @@ pub async fn tag(
         let hint = "give it a name and a tag, as in web:2";
         return Err(Error::usage(format!("{to} names content by its digest, which is no other name of it")).hint(hint).into());
     }
-    // The content is not pruned between the look and the name.
+    // Prevent the content from being pruned between the lookup and the write of the new name.
     let _coming = super::block_pruning(&control).await;
     let changed = change(&control, query.dry_run, |cached| {
         let image = admit::image::find(&cached.state, &name)?;

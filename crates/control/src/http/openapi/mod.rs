@@ -1,5 +1,5 @@
-//! The API's own description (OpenAPI 3.1): one table of operations. What they take and give is described by the Rust types
-//! themselves, so that a type without a description does not compile and none is described twice.
+//! The OpenAPI 3.1 description of the API, built from one table of operations. Request and response schemas are derived from the
+//! Rust types, so a type without a schema does not compile and none is described twice.
 
 pub(super) mod operation;
 mod schemas;
@@ -69,7 +69,8 @@ use discovery::{Batch, Command, Outcome};
 use operation::{Operation, PathParameter, delete, get, patch, post, put};
 use serde_json::{Map, Value, json};
 
-/// Every operation: method, path, its name in generated clients, what it does; what it takes and answers.
+/// The table of operations. Each has a method, a path, an id for generated clients, a summary, and its request and response
+/// types.
 const OPERATIONS: &[Operation] = &[
     get("/v1/version", "version", "Who answers").answers::<Version>(),
     get("/v1/whoami", "whoami", "Show the caller's role and the CA certificate").answers::<api::view::Whoami>(),
@@ -322,7 +323,7 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/agent/report", "agent_report", "What the asking server is").takes::<Report>().answers::<()>(),
 ];
 
-/// What the braces stand for in paths that begin so.
+/// The path parameters, each identified by the path prefix that ends with it.
 const PATH_PARAMETERS: &[PathParameter] = &[
     PathParameter::new::<String>("/v1/tokens/{id}", "The token's id, or its first characters."),
     PathParameter::new::<Name>("/v1/servers/{name}", "The server."),
@@ -383,19 +384,19 @@ const OLD_PATHS: &[Operation] = &[
         .deprecated(),
 ];
 
-/// Every operation, those included that all nouns have.
+/// Returns every operation, including those of volumes, resources and backups.
 fn operations() -> impl Iterator<Item = &'static Operation> {
     OPERATIONS.iter().chain(volumes::OPERATIONS).chain(resources::OPERATIONS).chain(super::backups::OPERATIONS)
 }
 
-/// The name of the operation that a request asks for.
+/// Returns the id of the operation that matches a request.
 pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
     let fits = |pattern: &str| {
         let mut parts = path.split('/');
         pattern.split('/').all(|own| parts.next().is_some_and(|part| own == part || own.starts_with('{')))
             && parts.next().is_none()
     };
-    // Nearly every operation is ruled out by its first letters.
+    // Comparing the first characters of the path rules out nearly every operation cheaply.
     let mut near = operations().filter(|one| one.path.get(..7) == path.get(..7) && one.method.eq_ignore_ascii_case(method));
     near.find(|one| fits(one.path)).map(|one| one.id)
 }

@@ -1,4 +1,4 @@
-//! One operation of the API: what the table says about it, and how OpenAPI says it.
+//! Defines one API operation and renders it as an OpenAPI Operation Object.
 
 use super::schemas::{Type, parameters};
 use api::{path, stream};
@@ -9,7 +9,7 @@ const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
 const TAR: &str = "application/x-tar";
 
-/// What the body of a request is, and whether it may be left out.
+/// The format of a request body, and whether it is optional.
 #[derive(Clone, Copy)]
 enum Body {
     Json(Type),
@@ -17,18 +17,18 @@ enum Body {
     Tar,
 }
 
-/// What comes back when it is not an error.
+/// The format of a successful response.
 #[derive(Clone, Copy)]
 enum ResponseBody {
     Json(Type),
     Tar,
     Bytes,
     Text,
-    /// The connection goes on as frames of [`stream`].
+    /// The connection is upgraded and then carries frames of [`stream`].
     Upgrade,
 }
 
-/// A row of the table.
+/// One API operation: a row of the table of operations.
 pub struct Operation {
     pub method: &'static str,
     pub path: &'static str,
@@ -37,7 +37,7 @@ pub struct Operation {
     query: Option<Type>,
     body: Option<Body>,
     answer: Option<ResponseBody>,
-    /// Instead of the answer, or when the query asks for it: NDJSON with such lines.
+    /// The type of each line of an NDJSON response, which is sent instead of `answer` or when the query requests it.
     lines: Option<Type>,
     is_deprecated: bool,
 }
@@ -61,51 +61,51 @@ const fn type_of<T: JsonSchema>() -> Type {
 }
 
 impl Operation {
-    /// The query's fields.
+    /// Declares the fields of `T` as the query parameters.
     pub const fn query<T: JsonSchema>(self) -> Self {
         Self { query: Some(type_of::<T>()), ..self }
     }
-    /// A body of JSON.
+    /// Declares a required JSON request body.
     pub const fn takes<T: JsonSchema>(self) -> Self {
         Self { body: Some(Body::Json(type_of::<T>())), ..self }
     }
-    /// A body of JSON, or none.
+    /// Declares an optional JSON request body.
     pub const fn may_take<T: JsonSchema>(self) -> Self {
         Self { body: Some(Body::Optional(type_of::<T>())), ..self }
     }
-    /// A body that is an archive.
+    /// Declares a tar archive as the request body.
     pub const fn takes_tar(self) -> Self {
         Self { body: Some(Body::Tar), ..self }
     }
-    /// An answer of JSON.
+    /// Declares a JSON response.
     pub const fn answers<T: JsonSchema>(self) -> Self {
         Self { answer: Some(ResponseBody::Json(type_of::<T>())), ..self }
     }
-    /// An answer that is an archive.
+    /// Declares a tar archive as the response.
     pub const fn answers_tar(self) -> Self {
         Self { answer: Some(ResponseBody::Tar), ..self }
     }
-    /// An answer that is a file.
+    /// Declares a binary response.
     pub const fn answers_bytes(self) -> Self {
         Self { answer: Some(ResponseBody::Bytes), ..self }
     }
-    /// An answer of text, in the format of Prometheus.
+    /// Declares a response in the Prometheus text format.
     pub const fn answers_text(self) -> Self {
         Self { answer: Some(ResponseBody::Text), ..self }
     }
-    /// An answer of lines, each JSON.
+    /// Declares an NDJSON response with one `T` per line.
     pub const fn lines<T: JsonSchema>(self) -> Self {
         Self { lines: Some(type_of::<T>()), ..self }
     }
-    /// An answer of JSON or, when watched, a line of the same whenever it has changed.
+    /// Declares a JSON response that can be watched. A watch sends one line whenever the value changes.
     pub const fn watched<T: JsonSchema>(self) -> Self {
         self.query::<super::super::watch::WatchQuery>().answers::<T>().lines::<T>()
     }
-    /// An answer that is a list, or a page of it, and can be watched.
+    /// Declares a list response that can be paginated and watched.
     pub const fn listed<T: JsonSchema>(self) -> Self {
         self.query::<super::super::list::ListQuery>().answers::<Vec<T>>().lines::<Vec<T>>()
     }
-    /// No answer but a stream of frames.
+    /// Declares that the connection is upgraded to a stream of frames.
     pub const fn upgrades(self) -> Self {
         Self { answer: Some(ResponseBody::Upgrade), ..self }
     }
@@ -115,7 +115,7 @@ impl Operation {
         Self { is_deprecated: true, ..self }
     }
 
-    /// As an Operation Object, with what the braces in its path stand for and what an error looks like.
+    /// Renders the OpenAPI Operation Object, given its path parameters and the schema of errors.
     pub fn describe(&self, generator: &mut SchemaGenerator, path_parameters: Vec<Value>, error: &Schema) -> Value {
         let query = self.query.map(|query| parameters(&(query.inline)(generator))).unwrap_or_default();
         let upgrade = matches!(self.answer, Some(ResponseBody::Upgrade)).then(|| {
@@ -141,7 +141,7 @@ impl Operation {
             };
             out["requestBody"] = json!({"required": required, "content": {(media): content}});
         }
-        // Who joins has no certificate yet: the token stands for it.
+        // A joining server has no certificate yet, and authenticates with its join token instead.
         if self.path == path::JOIN {
             out["security"] = json!([]);
         } else {
@@ -176,7 +176,7 @@ impl Operation {
         json!({(status): good, "default": bad})
     }
 
-    /// Operations on the same noun stand together.
+    /// Returns the OpenAPI tag, which groups the operations on one kind of object.
     fn tag(&self) -> &'static str {
         let noun = self.path.strip_prefix("/v1/").and_then(|rest| rest.split(['/', ':']).next()).unwrap_or_default();
         match noun {
@@ -190,7 +190,7 @@ impl Operation {
     }
 }
 
-/// Generators leave out an operation whose body has no schema.
+/// Returns the media type and schema of a tar body. Client generators skip an operation whose body has no schema.
 fn archive() -> (&'static str, Value) {
     (TAR, json!({"schema": {"type": "string", "format": "binary"}}))
 }
@@ -199,7 +199,7 @@ fn json_of(of: Type, generator: &mut SchemaGenerator) -> (&'static str, Value) {
     (JSON, json!({"schema": (of.schema)(generator)}))
 }
 
-/// What the last braces of a path's beginning stand for.
+/// A path parameter, identified by the path prefix that ends with it.
 pub struct PathParameter {
     prefix: &'static str,
     description: &'static str,
@@ -207,17 +207,17 @@ pub struct PathParameter {
 }
 
 impl PathParameter {
-    /// In paths that begin so, a `T`.
+    /// Declares that the last parameter in `prefix` is a `T`.
     pub const fn new<T: JsonSchema>(prefix: &'static str, description: &'static str) -> Self {
         Self { prefix, description, value_type: type_of::<T>() }
     }
 
-    /// Does this path have it?
+    /// Whether `path` contains this parameter.
     pub fn is_in(&self, path: &str) -> bool {
         path.strip_prefix(self.prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// As a Parameter Object.
+    /// Renders the OpenAPI Parameter Object.
     pub fn describe(&self, generator: &mut SchemaGenerator) -> Value {
         let name = self.prefix.rsplit(['{', '}']).nth(1).unwrap_or_default();
         let schema = (self.value_type.schema)(generator);

@@ -1,19 +1,19 @@
-//! Schemas of Rust types, as people and generators of clients like to read them.
+//! Generates JSON schemas from Rust types, in a form that suits both readers and client generators.
 
 use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, transform::transform_subschemas};
 use serde_json::{Map, Value, json};
 
-/// A type as a schema.
+/// The functions that produce the schema of one Rust type.
 #[derive(Clone, Copy)]
 pub struct Type {
-    /// A reference into the components, or the whole when it has no name of its own.
+    /// Returns a reference to the named component, or the inline schema if the type has no name.
     pub schema: fn(&mut SchemaGenerator) -> Schema,
-    /// The whole.
+    /// Returns the full inline schema.
     pub inline: fn(&mut SchemaGenerator) -> Schema,
 }
 
-/// Makes schemas for this API. One schema serves requests and answers: what may be left out of a request is not promised in an
-/// answer either, since an older manager may not know it.
+/// Returns the schema generator for this API. Requests and responses share one schema: a field that is optional in a request is
+/// not guaranteed in a response either, since an older manager may lack it.
 pub fn generator() -> SchemaGenerator {
     let mut settings = SchemaSettings::draft2020_12().with_transform(tidy);
     settings.definitions_path = "/components/schemas".into();
@@ -21,7 +21,8 @@ pub fn generator() -> SchemaGenerator {
     settings.into_generator()
 }
 
-/// All named schemas. An object inside a variant gets a name too, as `ProbeHttp`: Python's generator drops the variant otherwise.
+/// Returns all named schemas. An object inside an enum variant gets a name too, such as `ProbeHttp`, because Python's generator
+/// would otherwise drop the variant.
 pub fn components(generator: &mut SchemaGenerator) -> Map<String, Value> {
     let (mut all, mut inner) = (generator.take_definitions(true), Map::new());
     let taken: Vec<String> = all.keys().cloned().collect();
@@ -46,7 +47,7 @@ fn capitalised(word: &str) -> impl Iterator<Item = char> {
     word.char_indices().map(|(at, letter)| if at == 0 { letter.to_ascii_uppercase() } else { letter })
 }
 
-/// The fields of a query as Parameter Objects.
+/// Converts the fields of a query type to OpenAPI Parameter Objects.
 pub fn parameters(query: &Schema) -> Vec<Value> {
     let required = |name: &str| {
         let names = query.get("required").and_then(Value::as_array);
@@ -66,7 +67,7 @@ pub fn parameters(query: &Schema) -> Vec<Value> {
         .collect()
 }
 
-/// Without the `null` of what may be absent: a query has no way to say it.
+/// Removes `null` from the schema of an optional field, because a query string cannot express it.
 fn without_null(mut schema: Value) -> Value {
     let Some(object) = schema.as_object_mut() else { return schema };
     if object.get("default") == Some(&Value::Null) {
@@ -92,7 +93,7 @@ fn without_null(mut schema: Value) -> Value {
     schema
 }
 
-/// What the derived schema says, said so that common generators of clients make a good type of it.
+/// Rewrites a derived schema so that common client generators produce a good type from it.
 fn tidy(schema: &mut Schema) {
     simplify_enum(schema);
     simplify_map(schema);
@@ -102,7 +103,7 @@ fn tidy(schema: &mut Schema) {
     transform_subschemas(&mut tidy, schema);
 }
 
-/// A choice of texts is an `enum`, with what each means in the description, rather than a choice of schemas with one text each.
+/// Rewrites a `oneOf` of string constants as an `enum`, and lists the meaning of each value in the description.
 fn simplify_enum(schema: &mut Schema) {
     let Some(Value::Array(choices)) = schema.get("oneOf") else { return };
     let texts: Option<Vec<&str>> = choices.iter().map(|choice| choice.get("const")?.as_str()).collect();
@@ -119,7 +120,8 @@ fn simplify_enum(schema: &mut Schema) {
     schema.insert("description".to_owned(), description.trim().into());
 }
 
-/// A map whose keys have a form: `additionalProperties` and `propertyNames`, which more generators know than `patternProperties`.
+/// Rewrites a map with a key pattern to use `additionalProperties` and `propertyNames`, which more generators support than
+/// `patternProperties`.
 fn simplify_map(schema: &mut Schema) {
     let Some(Value::Object(patterns)) = schema.get("patternProperties") else { return };
     if patterns.len() != 1 || schema.get("additionalProperties") != Some(&Value::Bool(false)) {
@@ -131,7 +133,7 @@ fn simplify_map(schema: &mut Schema) {
     schema.insert("additionalProperties".to_owned(), value);
 }
 
-/// A doc comment without the brackets of links into the code.
+/// Removes the brackets of rustdoc links from a doc comment.
 fn strip_doc_links(text: &str) -> String {
     text.replace("[`", "`").replace("`]", "`").replace("`crate::", "`")
 }

@@ -1,4 +1,4 @@
-//! Blobs: read from the manager's content store, or from the first server that has them.
+//! Serves blobs from the manager's content store, or from the first other server that has them.
 
 use super::{DIGEST, Reply, forward, own_agent, registry_error, request};
 use crate::{Control, proxy};
@@ -15,23 +15,25 @@ use axum::{
 };
 use sha2::{Digest as _, Sha256};
 
-/// Servers asked for one blob.
+/// The maximum number of servers that are asked for one blob.
 const SERVERS_MAX: usize = 16;
 
-/// Where content may be: here first, then where images are.
+/// Returns the servers that may have a blob: the manager's server first, then those that have images.
 fn candidate_servers(control: &Control) -> Vec<Name> {
     let state = control.cache.current().state;
     let others = state.reports.iter().filter(|(name, report)| **name != control.server && !report.images.is_empty());
     std::iter::once(control.server.clone()).chain(others.map(|(name, _)| name.clone())).take(SERVERS_MAX).collect()
 }
 
-/// The answer for a blob that is not there.
+/// Returns the error for an unknown blob.
 pub fn unknown(digest: &str) -> OciError {
     OciError::new(Code::BlobUnknown, format!("there is no blob {digest}"))
 }
 
-/// `GET` and `HEAD`, ranges included. Whoever may push and asks whether a blob is there is about to leave it out, and a
-/// manifest needs its content on this server: then only this server's answer counts.
+/// Handles `GET` and `HEAD` of a blob, including range requests.
+///
+/// For `HEAD` by a client that may push, only the manager's server counts. That client skips the upload if the blob exists, and a
+/// pushed manifest needs its content on this server.
 pub async fn get(control: &Control, digest: &str, access: Option<Access>, incoming: Request) -> Reply {
     let path = format!("{BLOBS}/{}", segment(digest));
     let here_only = *incoming.method() == Method::HEAD && access == Some(Access::Push);
@@ -56,19 +58,19 @@ pub async fn get(control: &Control, digest: &str, access: Option<Access>, incomi
     Err(unknown(digest).into())
 }
 
-/// `DELETE`
+/// Handles `DELETE` of a blob.
 pub async fn delete(control: &Control, digest: &str, incoming: Request) -> Reply {
     Ok(forward(&own_agent(control)?, incoming, &format!("{BLOBS}/{}", segment(digest))).await?)
 }
 
-/// Whether it is on this server; it then stays for a while.
+/// Whether the manager's server has the blob. Asking also protects the blob from pruning for a while.
 pub async fn has_local_blob(control: &Control, digest: &str) -> Result<bool, OciError> {
     let path = format!("{BLOBS}/{}", segment(digest));
     let answer = forward(&own_agent(control)?, request(Method::HEAD, &path)?, &path).await?;
     Ok(answer.status().is_success())
 }
 
-/// The content of a small one, verified. None when no server has it.
+/// Reads a blob of at most `limit` bytes and verifies its digest. Returns `None` if no server has it.
 pub async fn read_small(control: &Control, digest: &str, limit: usize) -> Result<Option<Vec<u8>>, OciError> {
     let path = format!("{BLOBS}/{}", segment(digest));
     let state = control.cache.current().state;

@@ -1,4 +1,4 @@
-//! What there is: repositories, tags, and manifests about others.
+//! Lists the registry's repositories, tags and referrers.
 
 use super::{Reply, route::Reference};
 use crate::state_cache::CachedState;
@@ -16,7 +16,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Entries in one answer, when the client does not ask for fewer.
+/// The maximum number of entries in one response. The client may ask for fewer.
 const PAGE_MAX: usize = 1000;
 const FILTERS: HeaderName = HeaderName::from_static("oci-filters-applied");
 const INDEX: HeaderValue = HeaderValue::from_static("application/vnd.oci.image.index.v1+json");
@@ -37,31 +37,32 @@ fn query<T: DeserializeOwned + Default>(uri: &Uri) -> T {
     Query::<T>::try_from_uri(uri).map(|Query(query)| query).unwrap_or_default()
 }
 
-/// Repository and tag of a name, if it can be one in the registry: names with the port of another registry cannot.
+/// Splits an image name into repository and tag. Returns `None` for a name that is invalid in this registry, such as one with
+/// another registry's port.
 pub fn split_name(name: &str) -> Option<(&str, &str)> {
     name.rsplit_once(':').filter(|(repository, tag)| is_repository(repository) && is_tag(tag))
 }
 
-/// Names of all repositories that have something in them.
+/// Returns the names of all non-empty repositories.
 pub fn repositories(cached: &CachedState) -> BTreeSet<&str> {
     let tagged = cached.state.images.keys().filter_map(|name| Some(split_name(name)?.0));
     tagged.chain(cached.manifests.keys().filter_map(|key| Some(key.split_once('@')?.0))).collect()
 }
 
-/// Images of one repository, by tag.
+/// Returns the images of one repository, each with its tag.
 pub fn tagged_images<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = (&'a str, &'a ImageRecord)> + use<'a> {
     let prefix = format!("{name}:");
     let own = cached.state.images.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
     own.filter_map(|(key, record)| Some((split_name(key)?.1, record.as_ref())))
 }
 
-/// Manifests of one repository that were pushed there.
+/// Returns the manifests that were pushed to one repository.
 pub fn pushed_manifests<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
     let prefix = format!("{name}@");
     cached.manifests.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, record)| record)
 }
 
-/// The digest of a manifest in a repository, if it is in it.
+/// Resolves a tag or digest to the digest of a manifest in a repository.
 pub fn find(cached: &CachedState, name: &str, reference: &Reference) -> Result<String, OciError> {
     let (found, shown) = match reference {
         Reference::Tag(tag) => {
@@ -78,7 +79,7 @@ pub fn find(cached: &CachedState, name: &str, reference: &Reference) -> Result<S
     found.ok_or_else(|| OciError::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
 }
 
-/// One page of a sorted list, and the header that leads to the next.
+/// Returns one page of a sorted list, and the `Link` header for the next page.
 fn page<'a>(all: impl Iterator<Item = &'a str>, asked: &Page, path: &str) -> Result<(Vec<&'a str>, Option<String>), OciError> {
     let bad = |text: &String| OciError::new(Code::PaginationNumberInvalid, format!("n={text:?} is not a number of entries"));
     let wanted = asked.n.as_ref().map(|text| text.parse::<usize>().map_err(|_| bad(text))).transpose()?;

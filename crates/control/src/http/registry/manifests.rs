@@ -1,4 +1,4 @@
-//! Manifests and tags. A tag is an image of the cluster under the name `repository:tag`.
+//! The registry's manifests and tags. A tag is stored as a cluster image named `repository:tag`.
 
 use super::{DIGEST, Reply, blobs, lists, location_response, own_agent, registry_error, route::Reference};
 use crate::{
@@ -26,12 +26,12 @@ use axum::{
 };
 use sha2::{Digest as _, Sha256};
 
-/// Names the manifest that a pushed one is about.
+/// The response header that names the subject of a pushed manifest.
 const SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
-/// Of a manifest that does not say what it is.
+/// The media type of a manifest that declares none.
 const DEFAULT_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
-/// `GET` and `HEAD`
+/// Handles `GET` and `HEAD` of a manifest.
 pub async fn get(control: &Control, name: &str, reference: &Reference, method: &Method) -> Reply {
     let digest = lists::find(&control.cache.current(), name, reference)?;
     let gone = || OciError::new(Code::ManifestUnknown, format!("no server that can be reached has the manifest {digest}"));
@@ -50,9 +50,9 @@ pub async fn get(control: &Control, name: &str, reference: &Reference, method: &
     Ok((headers, body).into_response())
 }
 
-/// `PUT`
+/// Handles `PUT` of a manifest: stores its content and records it, with its tag if it has one.
 pub async fn put(control: &Control, name: &str, reference: &Reference, incoming: Request) -> Reply {
-    // Nothing is pruned between the content's arrival and the record that needs it.
+    // Block pruning between the arrival of the content and the record that refers to it.
     let _coming = control.prune_lock.read().await;
     let kind = incoming.headers().get(header::CONTENT_TYPE).cloned();
     let kind =
@@ -86,13 +86,13 @@ pub async fn put(control: &Control, name: &str, reference: &Reference, incoming:
     Ok(response)
 }
 
-/// The body of a pushed manifest.
+/// Reads the body of a pushed manifest, up to the size limit.
 pub async fn read(body: Body) -> Result<bytes::Bytes, OciError> {
     let large = |_| OciError::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
     to_bytes(body, MANIFEST_MAX).await.map_err(large)
 }
 
-/// The digests of what a manifest or an index consists of. None if one of them cannot be read.
+/// Returns the digests that a manifest or index refers to, or `None` if any of them cannot be parsed.
 pub fn referenced_digests(bytes: &[u8]) -> Option<Vec<String>> {
     let manifest: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(bytes).ok()?;
     let lists = ["layers", "manifests"].into_iter().filter_map(|field| manifest.get(field)?.as_array());
@@ -106,7 +106,7 @@ async fn parse_agent_response(answer: Response) -> Result<HeldManifest, OciError
         .map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer is not understood: {error}")))
 }
 
-/// The manifest is in the repository; the tag, if there is one, leads to it.
+/// Returns the decision that adds a manifest to a repository and points its tag, if any, to it.
 fn record(cached: &CachedState, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
     let (held, now) = (&record.held, record.pushed);
     let key = format!("{}{name}@{}", store_key::REGISTRY_MANIFESTS, held.digest);
@@ -118,7 +118,7 @@ fn record(cached: &CachedState, name: &str, reference: &Reference, record: &Mani
     Ok(decision)
 }
 
-/// A tag as an image of the cluster.
+/// Builds the cluster's image record for a tag.
 fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
     match &held.runs {
         Runnable::Image { digest, size, config } => ImageRecord {
@@ -144,7 +144,8 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
     }
 }
 
-/// `DELETE`: of a tag the name goes; of a digest the manifest, and every tag of the repository that leads to it.
+/// Handles `DELETE` of a manifest. By tag, only the tag is deleted. By digest, the manifest is deleted with every tag in the
+/// repository that points to it.
 pub async fn delete(control: &Control, name: &str, reference: &Reference) -> Reply {
     let digest = lists::find(&control.cache.current(), name, reference)?;
     let changed = change(control, false, |cached| removal(cached, name, reference));

@@ -1,8 +1,9 @@
-//! The registry inside: the OCI distribution specification, version 1.1, over the cluster's images.
+//! The built-in registry: version 1.1 of the OCI distribution specification, serving the cluster's images.
 //!
-//! Names, tags and manifests are records in the cluster's store; content is in the manager's own content store, and requests
-//! about blobs go on to its agent as they are. It is served on a port of its own, since its clients know neither our paths nor
-//! our certificates: with TLS of the cluster's authority at the server's address, in the clear on loopback only.
+//! Names, tags and manifests are records in the cluster's store. Content is in the content store of the manager's server, and
+//! blob requests are forwarded unchanged to that server's agent. The registry has its own port, because its clients use neither
+//! Roost's paths nor its client certificates. It uses TLS with the cluster's CA at the server's address, and plain HTTP on
+//! loopback only.
 
 mod blobs;
 mod lists;
@@ -44,22 +45,23 @@ use std::{
 };
 use wire::server::{ApiError, Body as Given, Certificate, RegistryError};
 
-/// Says which specification is spoken (distribution project; clients look for it).
+/// The header that announces the registry API version. It comes from the distribution project, and clients check for it.
 const VERSION: (HeaderName, HeaderValue) =
     (HeaderName::from_static("docker-distribution-api-version"), HeaderValue::from_static("registry/2.0"));
-/// What clients are asked for (RFC 7617).
+/// The challenge that asks clients for Basic authentication (RFC 7617).
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"roost\", charset=\"UTF-8\"");
-/// Names a digest in answers.
+/// The response header that carries a content digest.
 const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 
 type Reply = Result<Response, RegistryError>;
 
-/// Of the API: what is set, and where the registry is.
+/// Returns the routes in the manager's API that show and change the registry's settings.
 pub fn routes() -> Router<Control> {
     Router::new().route(path::REGISTRY, get(show).patch(set)).route(&format!("{}/login", path::REGISTRY), post(login))
 }
 
-/// Listens at the server's address and on loopback. Another program at a port is no reason for the cluster not to run.
+/// Serves the registry at the server's address and on loopback. A port that is in use is only logged, because the cluster can run
+/// without the registry.
 pub async fn serve(control: &Control, certificate: Certificate) {
     let router = Router::new().fallback(handle).with_state(control.clone());
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT));
@@ -95,18 +97,18 @@ async fn show(State(control): State<Control>) -> JsonResult<RegistryView> {
     }))
 }
 
-/// What is to be set.
+/// A change to the registry settings. Absent fields are unchanged.
 #[derive(Deserialize, JsonSchema)]
 pub struct RegistryChange {
     /// Whether pulls need no token.
     #[serde(default)]
     anonymous_pull: Option<bool>,
-    /// How registries elsewhere are reached, by name; null for one that is reached as everybody does.
+    /// The connection settings of external registries, by name. `null` resets a registry to the defaults.
     #[serde(default)]
     outside: BTreeMap<String, Option<ExternalRegistry>>,
 }
 
-/// The settings with the change. What cannot be is refused.
+/// Validates a change and returns the settings with it applied.
 fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Result<RegistrySettings> {
     let mut fresh = before.clone();
     fresh.anonymous_pull = request.anonymous_pull.unwrap_or(before.anonymous_pull);
@@ -126,7 +128,7 @@ fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Res
     Ok(fresh)
 }
 
-/// `POST /v1/registry/login`: whether a registry elsewhere takes a login
+/// Handles `POST /v1/registry/login`: tests whether an external registry accepts a login.
 async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Result<Response, ApiError> {
     let cached = control.cache.current();
     let name = external::canonical_name(&asked.registry)?.to_owned();
@@ -154,7 +156,7 @@ async fn set(
     Ok(Json(changed.await?))
 }
 
-/// Everything that the port is asked for.
+/// Handles every request on the registry's port.
 async fn handle(State(control): State<Control>, request: Request) -> Response {
     let challenged = |refusal| ([(header::WWW_AUTHENTICATE, CHALLENGE)], RegistryError(refusal)).into_response();
     let mut response = match authorise_and_serve(&control, request).await {
@@ -173,7 +175,7 @@ async fn authorise_and_serve(control: &Control, request: Request) -> Reply {
     serve_one(control, asked, access, request).await
 }
 
-/// What is asked for, if who asks may.
+/// Parses a registry request and checks that the caller may make it.
 fn admit(
     control: &Control,
     path: &str,
@@ -192,7 +194,7 @@ fn admit(
         None => None,
     };
     let reads = matches!(*method, Method::GET | Method::HEAD) && !matches!(asked, RegistryRoute::Upload { .. });
-    // Clients find out here whether they are asked who they are, so this is never open.
+    // Clients probe the base route to find out whether they must authenticate, so it never allows anonymous access.
     let open = cached.registry.anonymous_pull && reads && asked != RegistryRoute::Base;
     match (access, reads) {
         (Some(Access::Push), _) | (Some(Access::Pull), true) => Ok((asked, access)),
@@ -206,7 +208,7 @@ fn admit(
     }
 }
 
-/// The token, which comes as a password (RFC 7617) or as itself (RFC 6750).
+/// Extracts the token, which is sent as a Basic password (RFC 7617) or as a bearer token (RFC 6750).
 fn credentials(headers: &HeaderMap) -> Result<Option<String>, OciError> {
     let bad = || OciError::new(Code::Unauthorized, "the Authorization header is neither Basic nor Bearer");
     let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
@@ -245,16 +247,16 @@ fn unsupported(method: &Method, path: &str) -> OciError {
     OciError::new(Code::Unsupported, format!("there is no {method} {path} in the registry"))
 }
 
-/// The agent of this very server, whose content store is the registry's.
+/// Returns a client for the agent on the manager's server, whose content store backs the registry.
 fn own_agent(control: &Control) -> Result<wire::client::Client, OciError> {
     crate::proxy::agent(control, &control.cache.current().state, &control.server).map_err(registry_error)
 }
 
-/// Passes a request on to an agent at another path.
+/// Forwards a request to an agent under another path.
 async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> Result<Response, OciError> {
     let (mut parts, body) = request.into_parts();
     parts.uri = path.parse().map_err(|_| OciError::new(Code::NameInvalid, format!("{path:?} is no path")))?;
-    // Tokens are for us only.
+    // Tokens must not reach the agent.
     parts.headers.remove(header::AUTHORIZATION);
     parts.headers.remove(CALLER_HEADER);
     if let Some(ConnectInfo(address)) = parts.extensions.get::<ConnectInfo<SocketAddr>>()
@@ -265,13 +267,13 @@ async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> 
     agent.forward(Request::from_parts(parts, body)).await.map_err(registry_error)
 }
 
-/// A request of our own.
+/// Builds a request without a body.
 fn request(method: Method, path: &str) -> Result<Request, OciError> {
     let built = Request::builder().method(method).uri(path).body(Body::empty());
     built.map_err(|error| OciError::new(Code::Unknown, error.to_string()))
 }
 
-/// An error of the house as the registry's.
+/// Converts an API error to a registry error.
 fn registry_error(error: api::Error) -> OciError {
     let code = match error.kind {
         api::Kind::Conflict | api::Kind::NotAllowed => Code::Denied,
@@ -280,7 +282,7 @@ fn registry_error(error: api::Error) -> OciError {
     OciError::new(code, error.message)
 }
 
-/// An answer without body that says where something is.
+/// Builds a response with a `Location` header and no body.
 fn location_response(status: StatusCode, location: &str, digest: Option<&str>) -> Response {
     let length = [(header::CONTENT_LENGTH, "0".to_owned())];
     let mut response = (status, [(header::LOCATION, location.to_owned())], length).into_response();

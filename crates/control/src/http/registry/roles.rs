@@ -1,7 +1,7 @@
-//! API tokens at the registry.
+//! Authorises registry requests that use API tokens.
 //!
-//! All repositories share one content store, so a digest would open any blob. A token that is limited to some repositories therefore
-//! sees only the blobs that it has uploaded, and those that manifests in these repositories name.
+//! All repositories share one content store, so a digest alone would give access to any blob. A token that is limited to some
+//! repositories therefore sees only the blobs that it has uploaded, and those that manifests in these repositories refer to.
 
 use super::{DIGEST, Reply, blobs, manifests, registry_error, route::RegistryRoute, serve_one};
 use crate::{
@@ -26,7 +26,7 @@ pub async fn serve(control: &Control, secret: &str, request: Request) -> Reply {
     let bearer = bearer.map_err(|error| OciError::new(Code::Unauthorized, error.message))?;
     let actor = Actor::from(&bearer.record.grant);
     authorise(&cached.state, &actor, &asked, request.method()).map_err(|error| match &asked {
-        // A push begins with this. An answer to HEAD has no body, so the reason is given to the upload that follows.
+        // A push starts with this `HEAD`. Its response has no body, so the reason is reported on the upload that follows.
         RegistryRoute::Blob { digest, .. } if request.method() == Method::HEAD => blobs::unknown(digest),
         _ => registry_error(error),
     })?;
@@ -67,7 +67,7 @@ impl LimitedCaller<'_> {
     async fn serve(&self, asked: RegistryRoute, mut request: Request) -> Reply {
         match &asked {
             RegistryRoute::Blob { digest, .. } if !self.can_access_blob(digest) => return Err(blobs::unknown(digest).into()),
-            // Without the query this begins an upload, which is the specification's answer to a mount that fails.
+            // Without the query, the request starts an upload, which is what the specification requires when a mount fails.
             RegistryRoute::Uploads { .. } if !self.may_mount(request.uri()) => *request.uri_mut() = Uri::default(),
             RegistryRoute::Manifest { .. } if request.method() == Method::PUT => request = self.check_manifest(request).await?,
             _ => {}

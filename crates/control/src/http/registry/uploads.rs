@@ -1,4 +1,5 @@
-//! Blobs on their way in: the agent of this server takes them; here are only the places where clients find them.
+//! Blob uploads. The agent on the manager's server receives the data; this module forwards the requests and sets the `Location`
+//! URLs for clients.
 
 use super::{Reply, blobs, forward, location_response, own_agent, request};
 use crate::Control;
@@ -23,28 +24,29 @@ struct FinishQuery {
     digest: Option<String>,
 }
 
-/// A blob on its way into a repository.
+/// An upload of a blob to a repository.
 #[derive(Clone, Copy)]
 pub struct Upload<'a> {
-    /// The repository.
+    /// The repository's name.
     pub name: &'a str,
-    /// What the agent calls it.
+    /// The upload's id, assigned by the agent.
     pub id: &'a str,
 }
 
 impl Upload<'_> {
-    /// Where clients go on with it.
+    /// Returns the URL at which the client continues the upload.
     fn location(self) -> String {
         format!("/v2/{}/blobs/uploads/{}", self.name, self.id)
     }
 }
 
-/// `POST`: a new upload; or all of it at once with `digest`; or nothing to do, when `mount` is here already.
+/// Handles `POST`, which starts an upload. With `digest`, the body is the whole blob. With `mount`, nothing is uploaded if the
+/// blob is already on this server.
 pub async fn start(control: &Control, name: &str, incoming: Request) -> Reply {
     let query = Query::<StartQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();
     if let Some(mount) = query.mount {
         let digest = super::route::parse_digest(&mount)?;
-        // Whoever may push may read every repository, so it does not matter which one has it.
+        // A caller that may mount a blob may also read it, so it does not matter which repository has it.
         if blobs::has_local_blob(control, &digest).await? {
             return Ok(location_response(StatusCode::CREATED, &format!("/v2/{name}/blobs/{digest}"), Some(&digest)));
         }
@@ -68,7 +70,7 @@ fn with_location(mut answer: axum::response::Response, location: &str) -> axum::
     answer
 }
 
-/// A further piece, the last one, how far it is, or no more of it.
+/// Handles a request for an existing upload: the next chunk, the final chunk, its status, or its cancellation.
 pub async fn continue_upload(control: &Control, upload: Upload<'_>, incoming: Request) -> Reply {
     if incoming.method() == Method::PUT {
         let query = Query::<FinishQuery>::try_from_uri(incoming.uri()).map(|Query(query)| query).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Moves and copies of containers. A request only stores the transfer; `reconcile::transfers` carries it out.
+//! The routes that move and copy containers. A request only stores the transfer; `reconcile::transfers` runs it.
 
 pub mod steps;
 
@@ -36,10 +36,10 @@ use wire::{
     server::{ApiError, Body},
 };
 
-/// Time between two lines of a watch.
+/// The interval between two lines of a watch.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The transfers that this manager works on. Their progress changes too often to be stored.
+/// The progress of the transfers that this manager is running. It changes too often to be stored.
 #[derive(Default)]
 pub struct RunningTransfers(Mutex<BTreeMap<InstanceId, TransferProgress>>);
 
@@ -77,7 +77,7 @@ async fn start(
     Ok(Json(TransferAccepted { id: id.into_inner().ignore_poison(), summary }))
 }
 
-/// A repeated request gets the transfer that is under way.
+/// Admits a transfer request. A repeated request returns the transfer that is already in progress.
 fn admit_transfer(cached: &CachedState, target: &Target, request: &TransferRequest) -> Result<(Option<InstanceId>, Decision)> {
     let (state, now) = (&cached.state, clock::now());
     let transfer = admit::transfer::draft(state, &*find_standalone(cached, target)?, request, now)?;

@@ -21,9 +21,9 @@ use api::{
     spec::{ContainerSpec, Power},
 };
 
-/// A transfer is given up when it has been interrupted so often.
+/// The number of interruptions after which a transfer is aborted.
 const INTERRUPTIONS_MAX: u32 = 10;
-/// Ended transfers that are remembered.
+/// The number of finished transfers that are retained.
 const ENDED_MAX: usize = 50;
 
 fn enter_state(cached: &CachedState, transfer: &Transfer, state: State) -> Result<Decision> {
@@ -36,7 +36,8 @@ fn put_spec(cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
     Decision::default().put(cached, store_key::for_name(store_key::CONTAINERS, &spec.name), spec)
 }
 
-/// The planner writes the next instance id with every placement, so this keeps it from giving away the same id or address.
+/// Reserves the next instance id. The planner writes the same key with every placement, so it cannot concurrently assign the same
+/// id or address.
 fn reserve_instance_id(cached: &CachedState) -> Result<Decision> {
     Decision::default().put(cached, store_key::NEXT_INSTANCE.to_owned(), &(cached.state.next_instance.max(1) + 1))
 }
@@ -56,12 +57,13 @@ fn delete_container(cached: &CachedState, name: &Name) -> Decision {
         .delete(cached, store_key::for_name(store_key::CONTAINER_PLANS, name))
 }
 
-/// Stores a transfer. The source is written too, so that a change which was decided before the lock is refused.
+/// Stores a new transfer. The source's spec is written too, so that a concurrent change which was decided before the transfer
+/// locked it is rejected.
 pub fn start(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     Ok(enter_state(cached, transfer, State::Copying)?.and(reserve_instance_id(cached)?).and(put_spec(cached, &transfer.source)?))
 }
 
-/// Stops the source of a move, unless the target has no room for it any more.
+/// Stops the source of a move. Fails if the target no longer has the capacity for the container.
 pub fn stop(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     admit::target_placement(&cached.state, &transfer, now)?;
     // After an interruption the source may still be starting again.
@@ -84,7 +86,7 @@ fn activity(state: &ClusterState, spec: &ContainerSpec) -> Activity {
     }
 }
 
-/// All files are on the target: the container is placed there.
+/// Places the container on the target, once all its files are there.
 pub fn switch(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     let mut decision = put_placement(cached, &transfer.target, admit::target_placement(&cached.state, &transfer, now)?)?;
     if transfer.view.moves {
@@ -96,7 +98,7 @@ pub fn switch(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> R
     Ok(decision.and(enter_state(cached, &transfer, State::Starting)?))
 }
 
-/// Whether the container on the target does as well as the source did. None: that is still open.
+/// Returns whether the container on the target is as healthy as the source was, or `None` if that is not known yet.
 pub fn target_outcome(state: &ClusterState, transfer: &Transfer) -> Option<Result<()>> {
     let report = state.instance_report(&transfer.view.to, transfer.view.id)?;
     if transfer.target.power == Power::Off || transfer.activity == Activity::Running && report.phase == Phase::Running {
@@ -105,7 +107,7 @@ pub fn target_outcome(state: &ClusterState, transfer: &Transfer) -> Option<Resul
     view::container(state, &transfer.target).outcome()
 }
 
-/// The container runs on the target.
+/// Records that the container is running on the target.
 pub fn mark_target_up(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     count_downtime(&mut transfer, now);
     enter_state(cached, &Transfer { up: Some(now), ..transfer }, State::Starting)
@@ -117,7 +119,8 @@ fn count_downtime(transfer: &mut Transfer, now: Timestamp) {
     }
 }
 
-/// The point of no return. An app remembers where the volumes of its parts are, so its record follows.
+/// Commits to the target, after which the transfer cannot be undone. An app's record names the servers of its volumes, so it is
+/// updated too.
 pub fn succeed(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     let mut decision = enter_state(cached, transfer, State::Cleaning)?;
     for app in cached.state.apps.values().filter(|_| transfer.view.moves) {
@@ -129,7 +132,7 @@ pub fn succeed(cached: &CachedState, transfer: &Transfer) -> Result<Decision> {
     Ok(decision)
 }
 
-/// A connection broke. The next session compares all files again, so a stopped source runs again meanwhile.
+/// Records a broken connection. The next session compares all files again, so a stopped source is restarted in the meantime.
 pub fn interrupt(cached: &CachedState, mut transfer: Transfer, error: Error) -> Result<Decision> {
     transfer.view.interruptions += 1;
     match transfer.view.state {
@@ -139,30 +142,30 @@ pub fn interrupt(cached: &CachedState, mut transfer: Transfer, error: Error) -> 
     }
 }
 
-/// Lets the source of a move run as before.
+/// Restarts the source of a move as it ran before, and enters `state`.
 pub fn resume(cached: &CachedState, mut transfer: Transfer, state: State) -> Result<Decision> {
-    // An agent that is still stopping it would otherwise take its end for the program's own.
+    // Count a restart, or an agent that is still stopping the container would report that the program exited by itself.
     transfer.source.restarts += 1;
     transfer.parked = None;
     let decision = enter_state(cached, &transfer, state)?;
     Ok(if transfer.view.moves { decision.and(put_spec(cached, &transfer.source)?) } else { decision })
 }
 
-/// Whether a source that was resumed is healthy again, or will not be.
+/// Whether a resumed source has finished starting, successfully or not.
 pub fn is_source_resumed(state: &ClusterState, transfer: &Transfer) -> bool {
     let source = state.containers.get(&transfer.view.container).filter(|spec| spec.power == Power::On);
     source.is_none_or(|spec| view::container(state, spec).outcome().is_some())
 }
 
-/// The source runs again after an interruption.
+/// Records that the source is running again after an interruption.
 pub fn mark_source_resumed(cached: &CachedState, mut transfer: Transfer, now: Timestamp) -> Result<Decision> {
     count_downtime(&mut transfer, now);
     enter_state(cached, &transfer, State::Copying)
 }
 
-/// Gives a transfer up.
+/// Aborts a transfer with `error`, and starts undoing it.
 pub fn abort(cached: &CachedState, mut transfer: Transfer, error: Error) -> Result<Decision> {
-    // The target has the only copy of the files.
+    // The source server has left the cluster, so the target has the only copy of the files.
     if transfer.view.state == State::Starting && !cached.state.servers.contains_key(&transfer.view.from) {
         return succeed(cached, &transfer);
     }
@@ -192,7 +195,7 @@ fn switch_back(cached: &CachedState, mut transfer: Transfer) -> Result<Decision>
     Ok(decision)
 }
 
-/// Keeps only the view: the specs may hold passwords.
+/// Moves a transfer to the list of finished ones. Only its view is retained, because the specs may contain passwords.
 pub fn finish(cached: &CachedState, Transfer { mut view, .. }: Transfer) -> Result<Decision> {
     view.state = if view.error.is_some() { State::Failed } else { State::Done };
     let mut older: Vec<_> = cached.ended_transfers.values().map(|ended| ended.id).collect();

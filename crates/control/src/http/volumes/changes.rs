@@ -31,9 +31,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use wire::server::Body;
 
-/// Longest wait for a server to confirm a change.
+/// The longest wait for a server to confirm a change.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time between two questions meanwhile.
+/// The polling interval while waiting for a server to confirm a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn create_order(volume: &Volume) -> Create {
@@ -46,7 +46,7 @@ pub async fn add(
     Body(asked): Body<NewVolume>,
 ) -> JsonResult<ChangeSummary> {
     let state = state_with_reports(&control).await;
-    // As in docker, creating a volume again is no error, unless something else is asked for.
+    // As in Docker, creating an existing volume is not an error, unless the request asks for different settings.
     let is_same = |view: &VolumeView| {
         let has_storage =
             asked.storage == Storage::default() || view.record.as_ref().is_some_and(|own| own.storage == asked.storage);
@@ -58,7 +58,7 @@ pub async fn add(
     Ok(Json(create(&control, &asked, None, query.dry_run).await?))
 }
 
-/// The data comes before the record, so a record never names a holder without data.
+/// Creates a volume. The data is created before the record, so a record never names a holder that has no data.
 pub async fn create(control: &Control, asked: &NewVolume, from: Option<Origin>, dry_run: bool) -> Result<ChangeSummary> {
     let (state, own) = (control.cache.current().state, control.clone());
     let volume = admit::new(&state, asked, clock::now())?;
@@ -119,7 +119,8 @@ pub async fn set(
     Ok(Json(changed.await.inspect(|changed| record_event(&control, &name, changed, "changed"))?))
 }
 
-/// Settings change only while the holder has the data. Otherwise a copy that is dropped might be the last one.
+/// Waits until the holder confirms that it has the volume's data. Settings must not change before that, or a dropped copy might
+/// be the last one.
 async fn confirm_holder(control: &Control, volume: &Volume) -> Result<()> {
     let (Some(holder), name, began) = (&volume.holder, &volume.name, base::env::timer()) else { return Ok(()) };
     loop {
@@ -213,7 +214,7 @@ pub async fn remove(
     Ok(Json(run_detached(&control, async move { delete(&own, &name, asked.server.as_ref(), asked.dry_run).await }).await?))
 }
 
-/// The volume, if it may be deleted.
+/// Finds a volume and checks that it may be deleted.
 fn find_deletable(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<VolumeView> {
     let view = admit::find(state, name, server)?;
     if let Some(server) = server.filter(|server| view.server.as_ref() != Some(server)) {
@@ -233,7 +234,7 @@ fn find_deletable(state: &ClusterState, name: &str, server: Option<&Name>) -> Re
     servers(state, &view).iter().try_for_each(|server| admit::check_reachable(state, name, server)).map(|()| view)
 }
 
-/// Deletes a volume with its copies and snapshots. The record goes last, so an interrupted deletion can be repeated.
+/// Deletes a volume with its copies and snapshots. The record is deleted last, so an interrupted deletion can be repeated.
 pub async fn delete(control: &Control, name: &str, server: Option<&Name>, dry_run: bool) -> Result<ChangeSummary> {
     let state = state_with_reports(control).await;
     let view = find_deletable(&state, name, server)?;
@@ -270,7 +271,7 @@ pub async fn delete(control: &Control, name: &str, server: Option<&Name>, dry_ru
         change(control, false, |cached| Ok(Decision::default().delete(cached, volume_key(name)))).await?;
     }
     if volume.capabilities().shared {
-        // Servers drop their links to it when the record is gone.
+        // Servers remove their links to a shared volume when its record is gone.
         let _ = timeout(
             CONFIRM_TIMEOUT,
             control.cache.subscribe().wait_for(|cached| admit::views_named(&cached.state, name).is_empty()),

@@ -1,4 +1,4 @@
-//! Volumes: their routes, and how they are listed and shown.
+//! The volume routes, and the handlers that list and show volumes.
 
 mod changes;
 mod snapshots;
@@ -35,7 +35,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use wire::{identity::Principal, server::Body};
 
-/// Rows of the API's description.
+/// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
     op::get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
     op::post("/v1/volumes", "create_volume", "Create a volume").query::<DryRun>().takes::<NewVolume>().answers::<ChangeSummary>(),
@@ -91,28 +91,28 @@ pub fn routes() -> Router<Control> {
         .route(path::AGENT_LEASES, post(renew))
 }
 
-/// Query that chooses among volumes of one name.
+/// The query parameters that choose among volumes with the same name.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "On")]
 pub struct VolumeQuery {
-    /// On which server, when several have a volume of this name.
+    /// The volume's server, if several servers have a volume with this name.
     #[serde(default)]
     server: Option<Name>,
 }
 
-/// The same for a change.
+/// The query parameters for changing a volume or one of its snapshots.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "TryingOn")]
 pub struct VolumeChangeQuery {
-    /// On which server, when several have a volume or a snapshot of this name.
+    /// The server, if several servers have a volume or snapshot with this name.
     #[serde(default)]
     server: Option<Name>,
-    /// Only say what would be done.
+    /// Report what would be done, without changing anything.
     #[serde(default)]
     dry_run: bool,
 }
 
-/// The cluster once its servers have reported their volumes.
+/// Returns the cluster state once the servers have reported their volumes.
 async fn state_with_reports(control: &Control) -> ClusterState {
     wait_for_reports(control).await;
     state_with_liveness(control).await
@@ -135,7 +135,7 @@ async fn show(
     Ok(Json(details(&control, &state, admit::find(&state, &name, query.server.as_ref())?).await))
 }
 
-/// The servers of the cluster that may have files of a volume. The holder comes last.
+/// Returns the servers that may have files of a volume, with the holder last.
 fn servers(state: &ClusterState, view: &VolumeView) -> Vec<Name> {
     let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
     others.chain(&view.server).filter(|server| state.servers.contains_key(*server)).cloned().collect()
@@ -180,7 +180,7 @@ async fn renew(
     Ok(Json(failover::renew(&control, &server, asked).await?))
 }
 
-/// Adds what goes wrong with the volumes of a container or job.
+/// Adds the problems of a container's or job's volumes to the output of `roost why`.
 pub fn add_volume_problems(control: &Control, state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
     let job = state.jobs.get(&target.name).map(|job| &job.template);
     let template = job.or(state.containers.get(&target.name).map(|spec| &spec.template));

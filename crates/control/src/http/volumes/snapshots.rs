@@ -1,4 +1,4 @@
-//! Snapshots and clones of volumes. The servers keep the snapshots, and the store knows nothing of them.
+//! Snapshots and clones of volumes. Snapshots exist only on the servers and are not recorded in the store.
 
 use super::{super::JsonResult, VolumeChangeQuery, changes, details, state_with_reports, summary_only};
 use crate::{
@@ -31,7 +31,7 @@ async fn find_volume(control: &Control, volume: &str, query: &VolumeChangeQuery)
     admit::find(&cluster, volume, query.server.as_ref()).map(|view| (cluster, view))
 }
 
-/// The server that has a snapshot. A former holder may have some.
+/// Returns the server that has a snapshot, which may be a previous holder of the volume.
 async fn locate(control: &Control, volume: &str, name: &str, query: &VolumeChangeQuery) -> Result<Name> {
     let (cluster, view) = find_volume(control, volume, query).await?;
     admit::check_not_busy(&cluster, volume)?;

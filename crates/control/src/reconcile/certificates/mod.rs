@@ -1,4 +1,4 @@
-//! Orders and renews the certificates that sites and load balancers ask a CA for, one at a time.
+//! Orders and renews the ACME certificates of sites and load balancers, one at a time.
 
 mod schedule;
 
@@ -25,7 +25,7 @@ use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use wire::certificates::acme::{Account, Failure, RenewalInfo};
 
-/// Pause when the store takes nothing: the next order would be lost as well.
+/// The delay after a failed write to the store, since the result of the next order would be lost as well.
 const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
 
 /// Starts the reconciler.
@@ -43,10 +43,10 @@ pub fn start(control: &Control) {
     });
 }
 
-/// Makes the order that is most due, or else the most due request for renewal information, or waits until one may be due.
+/// Places the most overdue order, or else sends the most overdue request for renewal information, or waits until one may be due.
 async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks) -> Result<()> {
     let (ordered, now) = (plan::acme_hosts(state), clock::now());
-    // An unused certificate is kept until it expires: a CA issues only a few for one name in a week.
+    // An unused certificate is retained until it expires, because a CA issues only a few per name each week.
     let unused: Vec<_> =
         state.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
     for (host, _) in unused {
@@ -131,12 +131,12 @@ async fn order(control: &Control, host: &str, acme: &Acme, new_account: bool) ->
     Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
 }
 
-/// Longest wait for the containers that answer a challenge: a new one may have to fetch its image.
+/// The longest wait for the containers that answer an ACME challenge. A new one may have to fetch its image.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// A floating IP has its first holder this long after its balancers serve.
+/// How long a floating IP needs to elect its first holder after its load balancers are ready.
 const ELECTION_DELAY: Duration = Duration::from_secs(5);
 
-/// Waits until those who serve a host name can answer its challenge.
+/// Waits until the web servers and load balancers of a host name can answer its ACME challenge.
 async fn wait_for_responders(control: &Control, host: &str) {
     let state = control.cache.current().state;
     let records: Vec<_> =
@@ -154,21 +154,22 @@ async fn wait_for_responders(control: &Control, host: &str) {
     wait_until_applied(control).await;
 }
 
-/// The cluster's account for this CA, e-mail address and external account; a new one if there is none, or `anew`.
+/// Returns the cluster's account for this CA, e-mail address and external account. Registers a new one if there is none or
+/// `new_account` is set.
 ///
-/// Only a registration uses the HMAC key, so a key that the CA accepts once serves any number of sites.
+/// Only a registration uses the HMAC key, so a key that the CA accepts once is enough for any number of sites.
 async fn account(control: &Control, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
     let binding = acme.key_id().map(|id| format!(" {id}")).unwrap_or_default();
     let key =
         format!("{}{}", store_key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}{binding}", acme.url, acme.email))));
     if let Some(entry) = control.store.get(&key).await.map_err(crate::store_codec::store_error)?.filter(|_| !new_account) {
         let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
-        // An account whose key was given up is replaced.
+        // An account whose encryption key was abandoned is replaced.
         if let Ok(credentials) = control.secrets.open(&sealed) {
             return Account::open(acme, &credentials).await;
         }
     }
-    // The CA is not asked for what cannot be stored.
+    // Do not register an account whose credentials could not be encrypted and stored.
     keyring::current_key(control)?;
     let hmac_key = acme
         .eab

@@ -10,19 +10,19 @@ use api::{
 use std::collections::BTreeMap;
 use wire::certificates::acme::{Failure, RenewalInfo};
 
-/// The first pause after a failed order. Let's Encrypt allows five failures an hour.
+/// The initial backoff after a failed order. Let's Encrypt allows five failures an hour.
 const FIRST_ORDER_PAUSE: Span = Span::seconds(120);
-/// The first pause after a failed request for renewal information, and between repeated early renewals.
+/// The initial backoff after a failed request for renewal information, and between repeated early renewals.
 const FIRST_SHORT_PAUSE: Span = Span::seconds(30);
-/// The limit of every doubling pause, and the interval of requests for renewal information without `Retry-After`.
+/// The upper limit of every backoff, and the interval between requests for renewal information without `Retry-After`.
 pub const LONGEST_PAUSE: Span = Span::seconds(6 * 3_600);
 const DAY: Span = Span::seconds(86_400);
-/// Longest `Retry-After` of a failed order that is honoured. It is the longest period of a rate limit at Let's Encrypt.
+/// The longest `Retry-After` of a failed order that is honoured. It is the longest period of a rate limit at Let's Encrypt.
 const RETRY_AFTER_MAX: Span = Span(7 * DAY.0);
 /// Limits of the interval between two requests for renewal information, which RFC 9773, 4.3.2 requires a client to have.
 const CHECK_INTERVAL: (Span, Span) = (Span::seconds(10), DAY);
 
-/// A pause that doubles with each repetition, up to [`LONGEST_PAUSE`].
+/// Returns a backoff that doubles with each repetition, up to [`LONGEST_PAUSE`].
 fn backoff(first: Span, repetitions: u32) -> Span {
     Span(first.0 << repetitions.min(16)).min(LONGEST_PAUSE)
 }
@@ -33,7 +33,7 @@ pub fn record_certificate(issued: &mut Issued, tls: &Tls, now: Timestamp) {
     issued.early_renewals = if was_early { issued.early_renewals.saturating_add(1) } else { 0 };
     (issued.tls, issued.expires) = (Some(tls.clone()), wire::certificates::site::expiry(&tls.certificate));
     (issued.received, issued.window, issued.failures, issued.error) = (Some(now), None, 0, None);
-    // By a clock that is far ahead, every certificate has expired when it comes.
+    // If the clock is far ahead, every certificate appears expired on arrival.
     let life = issued.expires.map(|end| end.since(now).0).filter(|life| *life > 0);
     issued.due = now.after(life.map_or(LONGEST_PAUSE, |life| Span(life * 2 / 3)));
 }
@@ -59,7 +59,8 @@ pub fn due_in(window: RenewalWindow, issued: &Issued, now: Timestamp, random: u6
     picked.max(received.after(youngest.min(Span(life * 2 / 3))))
 }
 
-/// The next request for renewal information of each host name. It is kept in memory, so a restarted manager asks at once.
+/// The next request for renewal information of each host name. This is held only in memory, so a restarted manager sends the
+/// requests at once.
 #[derive(Default)]
 pub struct Checks(BTreeMap<String, Check>);
 
@@ -67,20 +68,20 @@ struct Check {
     due: Timestamp,
     /// The [`Acme::attempt`] of the last request.
     attempt: u64,
-    /// Requests that failed in a row.
+    /// The number of consecutive failed requests.
     failures: u32,
 }
 
 impl Checks {
-    /// When the CA is asked next: at once for a new certificate or a repeated command.
+    /// Returns when the next request for renewal information is due: at once for a new certificate or a repeated command.
     ///
-    /// None: the certificate is absent or expired, or a failed order already has its time.
+    /// Returns `None` if the certificate is absent or expired, or if the retry of a failed order is already scheduled.
     pub fn due(&self, host: &str, acme: &Acme, issued: &Issued, now: Timestamp) -> Option<Timestamp> {
         let due = self.0.get(host).filter(|check| check.attempt == acme.attempt).map_or(Timestamp(0), |check| check.due);
         (issued.error.is_none() && issued.expires > Some(now)).then_some(due)
     }
 
-    /// Schedules the request that follows this answer.
+    /// Schedules the next request, based on the result of the last one.
     pub fn record(&mut self, host: &str, acme: &Acme, answer: &Result<Option<RenewalInfo>, Failure>, now: Timestamp) {
         let failed = self.0.get(host).map_or(0, |check| check.failures);
         let (pause, failures) = match answer {
@@ -91,7 +92,7 @@ impl Checks {
         self.0.insert(host.to_owned(), Check { due, attempt: acme.attempt, failures });
     }
 
-    /// Forgets the schedule of every other host name.
+    /// Removes the schedules of the host names for which `keep` returns false.
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.0.retain(|host, _| keep(host));
     }
@@ -106,7 +107,7 @@ mod tests {
         Timestamp((20_000 + number) * DAY.0)
     }
 
-    /// A certificate from day 10 to day 100.
+    /// Returns a certificate that is valid from day 10 to day 100.
     fn issued() -> Issued {
         Issued { received: Some(day(10)), expires: Some(day(100)), ..Issued::default() }
     }

@@ -1,6 +1,7 @@
-//! Rotates the key of secrets, one durable step at a time. After each step the key file opens everything in the store.
+//! Rotates the key that encrypts secrets, one durable step at a time. After each step, the key file can decrypt everything in the
+//! store.
 //!
-//! Only this reconciler makes and deletes keys, so no request can be cut off between the file and the store.
+//! Only this reconciler creates and deletes keys, so no request can be interrupted between writing the file and the store.
 
 use crate::{
     Control, clock,
@@ -21,9 +22,9 @@ use std::time::Duration;
 use store::Commit;
 use wire::encryption::{Keys, SealKey, recovery};
 
-/// The longest pause. Changes of the store wake it earlier.
+/// The longest time between two passes. A change in the store triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// Records in one commit, however large they are.
+/// The number of records per commit, chosen so that they fit even at the maximum size.
 const BATCH: usize = store::MAX_COMMIT_BYTES / store::MAX_VALUE - 1;
 
 /// Starts the reconciler.
@@ -42,9 +43,9 @@ pub fn start(control: &Control) {
 }
 
 enum Step {
-    /// Writes a new key to the file, then names it in the store.
+    /// Writes a new key to the key file, then adds its id to the store.
     Create,
-    /// Moves every value to the current key, then removes the other keys from the store.
+    /// Re-encrypts every value with the current key, then removes the other keys from the store.
     Reseal,
     /// Deletes the keys from the file that the store does not name.
     Delete,
@@ -72,13 +73,14 @@ async fn advance_rotation(control: &Control) -> Outcome {
     done.map_or(Outcome::Failed, |()| Outcome::RequeueAfter(Duration::ZERO))
 }
 
-/// A key that reaches the file and never the store has encrypted nothing there, and is deleted with the old one.
+/// Creates a new key. If it reaches the key file but never the store, it has encrypted nothing there and is deleted with the old
+/// key.
 async fn create_key(control: &Control) -> Result<()> {
     let key = SealKey::random();
     let id = key.id();
     with_keys(control, move |keys| {
         let before = keys.ids();
-        // A full disk must not add one key for each try.
+        // Remove the key again on failure, so that a full disk does not add one key per attempt.
         keys.add(&key.to_hex()).inspect_err(|_| drop(keys.retain(&before)))
     })
     .await?;

@@ -1,4 +1,4 @@
-//! Rotations that are cut off before and after each of their commits, and writers that race with them.
+//! Tests key rotations that are interrupted before and after each of their commits, and writers that race with them.
 
 use super::*;
 use crate::{http::sample, store_codec::encode};
@@ -15,7 +15,7 @@ use store::{BoxFuture, Entry, Revision, Store, Watch};
 
 const VALUE: &[u8] = b"aHVudGVyMg==";
 
-/// A store that never answers from a point on. Each commit has two points: before it, and after it.
+/// A store that hangs for ever from a chosen point on. Each commit has two such points: one before it and one after it.
 struct HangingStore {
     store: Arc<dyn Store>,
     points: AtomicUsize,
@@ -55,7 +55,7 @@ fn secret(name: &str, key: &SealKey) -> Value {
     json!({"name": name, "generation": 1, "created": 1, "changed": 1, "kind": "secret", "spec": {"sealed": key.seal(VALUE)}})
 }
 
-/// A cluster with so many secrets of two versions, a site with its key, a certificate and an ACME account.
+/// Creates a cluster with `secrets` secrets of two versions each, a site with its key, a certificate and an ACME account.
 async fn cluster(file: &Path, secrets: usize) -> Control {
     let control = Control { secrets: Keys::empty(file), ..sample::control().await };
     keyring::ensure_initialised(&control).await.unwrap();
@@ -78,7 +78,7 @@ async fn cluster(file: &Path, secrets: usize) -> Control {
     control
 }
 
-/// Texts anywhere in the store that these keys open. It knows nothing of where encrypted values are.
+/// Counts the strings anywhere in the store that `keys` can decrypt, without relying on where encrypted values are expected.
 async fn count_decryptable(control: &Control, keys: &Keys) -> usize {
     let (revision, all) = control.store.read("").await.unwrap();
     control.cache.wait_for_revision(revision).await;
@@ -99,7 +99,7 @@ async fn finish(control: &Control) {
 #[tokio::test]
 async fn a_rotation_that_is_cut_off_at_any_of_40_points_loses_nothing_and_reloads_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    // With the first and the last, a rotation has 20 commits.
+    // Including its first and last commit, this rotation has 20 commits.
     let (file, secrets) = (folder.path().join("keyring"), 18 * BATCH - 3);
     let (mut control, values) = (cluster(&file, secrets).await, 2 * secrets + 3);
     let versions =

@@ -1,4 +1,5 @@
-//! Removes the side of a transfer that is not needed any more. This waits for a server until it answers or leaves the cluster.
+//! Removes the side of a transfer that is no longer needed. The cleanup waits for a server until it responds or leaves the
+//! cluster.
 
 use super::{Task, is_responsive};
 use crate::{http::transfers::steps, propagation};
@@ -12,14 +13,14 @@ use axum::http::Method;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Longest wait for a report that only makes the next command see the result.
+/// The longest wait for a report whose only purpose is to let the user's next command see the result.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Task {
-    /// Lets the source run again once the target does not.
+    /// Restarts the source once the container is gone from the target.
     pub(super) async fn undo(&self, transfer: &Transfer) -> Result<()> {
         let to = &transfer.view.to;
-        // Only a report on the latest assignment proves that no order to start is still on its way.
+        // Only a report on the latest assignment proves that no assignment that starts the container is still in flight.
         if self.wait_for_server(to).await.is_ok()
             && (propagation::wait_until_applied(&self.control).await.contains(to)
                 || !is_responsive(&self.control.cache.current().state, to))
@@ -62,7 +63,8 @@ impl Task {
         self.try_removal(transfer, to, self.call(to, Method::POST, &path, &transfer.target_files())).await
     }
 
-    /// What a server refuses to remove stays there, with an event. It does not change the result of the transfer.
+    /// Runs a removal on a server. If the server rejects it, the files stay there and an event is recorded, but the transfer's
+    /// result is unchanged.
     async fn try_removal(&self, transfer: &Transfer, server: &Name, removal: impl Future<Output = Result<()>>) -> Result<()> {
         if self.wait_for_server(server).await.is_err() {
             return Ok(());
@@ -81,7 +83,7 @@ impl Task {
         self.wait_until(|now| is_gone(now) || !now.servers.contains_key(server)).await;
     }
 
-    /// Waits until a server no longer reports a container's volumes, which would refuse the next transfer to it.
+    /// Waits until a server no longer reports a container's volumes, since they would block the next transfer to that server.
     async fn wait_until_volumes_gone(&self, server: &Name, spec: &ContainerSpec) {
         let lists = |now: &ClusterState, volume: &str| {
             now.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume))

@@ -1,4 +1,4 @@
-//! Brings image and files to the target, and switches the container over.
+//! Copies a container's image and files to the target, and switches the container over.
 
 use super::Task;
 use crate::{
@@ -17,9 +17,10 @@ use plan::ImageCopy;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// A transfer waits so long for a server to come back, which is enough for a reboot. The source runs meanwhile.
+/// How long a transfer waits for a server to return, which is enough for a reboot. The source runs meanwhile.
 const SERVER_RETURN_TIMEOUT: Duration = Duration::from_secs(600);
-/// A program that has just started misses SIGTERM until it has set up its handler, and would be killed after its whole grace period.
+/// The delay before a restarted source is stopped again. A new program misses SIGTERM until it has set up its handler, and would
+/// be killed only after its whole grace period.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 impl Task {
@@ -43,7 +44,7 @@ impl Task {
         timeout(SERVER_RETURN_TIMEOUT, self.wait_for_server(server)).await.map_err(late)?
     }
 
-    /// Lets a source that was stopped in vain come up, before it is stopped again.
+    /// Waits for the source to start again after an interrupted switch-over, before it is stopped a second time.
     async fn recover(&self, transfer: &Transfer) -> Result<()> {
         let deadline = transfer.source.template.healthy_deadline.duration();
         let _ = timeout(deadline, self.wait_until(|state| steps::is_source_resumed(state, transfer))).await;
@@ -61,7 +62,7 @@ impl Task {
         let mut relay = Relay::open(source, target, report).await?;
         relay.converge(transfer.request.bandwidth).await?;
         if *moves {
-            // The planner places nothing on a server that is silent just now.
+            // The planner places nothing on a server that is currently silent.
             self.wait_for_server(to).await?;
             self.commit(&[State::Copying], |cached, transfer| steps::stop(cached, transfer, clock::now())).await?;
         }
@@ -70,14 +71,14 @@ impl Task {
         self.commit(&[State::Copying, State::Stopping], |cached, transfer| steps::switch(cached, transfer, clock::now())).await
     }
 
-    /// The target fetches the layers that it lacks from any server that has them.
+    /// Copies the missing images to the target, which fetches their layers from any server that has them.
     async fn copy_images(&self, transfer: &Transfer) -> Result<()> {
         let (state, server) = (self.control.cache.current().state, &transfer.view.to);
         let is_missing = |digest: &String| state.reports.get(server).is_none_or(|report| !report.images.contains(digest));
         for container in &transfer.target.template.containers {
             let Some(digest) = container.image.digest.clone().filter(is_missing) else { continue };
             let copy = ImageCopy { image: container.image.name.clone(), digest, server: server.clone() };
-            // It is tried again: the server that gave the layers may have gone away.
+            // Mark the error as retryable, because the server that supplied the layers may have gone away.
             image_replication::copy_image(&self.control, &state, &copy)
                 .await
                 .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;

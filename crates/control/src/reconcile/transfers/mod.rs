@@ -1,5 +1,5 @@
-//! Carries out the stored transfers, each in a task of its own. What is done next follows from the stored state alone, so a new
-//! manager finishes or undoes what another one began.
+//! Runs the stored transfers, each in its own task. The next step depends only on the stored state, so a new manager can finish
+//! or undo a transfer that another one started.
 
 mod cleanup;
 mod copy;
@@ -26,11 +26,11 @@ use axum::http::Method;
 use base::{backoff::Backoff, reconcile::Outcome};
 use std::{collections::btree_map::Entry, sync::Arc, time::Duration};
 
-/// The longest pause. Every change of the store wakes it earlier.
+/// The longest time between two passes. Every change in the store triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// Shortest and longest pause after an error.
+/// The minimum and maximum backoff after an error.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
-/// A server that is silent for so long interrupts a transfer.
+/// How long a server may be silent before the transfer is interrupted.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the reconciler.
@@ -80,7 +80,8 @@ impl Task {
         state.transfers.get(&self.id.to_string()).cloned()
     }
 
-    /// Does work that can be cancelled. Its failure interrupts the transfer if a server was unreachable, and else ends it.
+    /// Runs work that can be cancelled. If it fails because a server is unreachable, the transfer is interrupted and retried; any
+    /// other failure aborts it.
     async fn attempt(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
         let outcome = tokio::select! {
             outcome = work => outcome,
@@ -95,7 +96,7 @@ impl Task {
         Err(error)
     }
 
-    /// Takes a step, unless the transfer has left these states meanwhile.
+    /// Commits a step, unless the transfer has meanwhile left the states in `from`.
     async fn commit(&self, from: &[State], step: impl Fn(&CachedState, Transfer) -> Result<Decision>) -> Result<()> {
         let changed = change(&self.control, false, |cached| {
             let stored = self.stored_transfer(&cached.state).filter(|transfer| from.contains(&transfer.view.state));
@@ -122,7 +123,7 @@ impl Task {
         }
     }
 
-    /// Waits until a server answers. Fails if it is removed from the cluster.
+    /// Waits until a server is alive and has reported. Fails if it is removed from the cluster.
     async fn wait_for_server(&self, server: &Name) -> Result<()> {
         let removed = || Err(Error::not_found(format!("server {server} was removed from the cluster")));
         self.wait_for_value(|now| {
@@ -131,7 +132,7 @@ impl Task {
         .await
     }
 
-    /// Returns when a server has been silent for a while.
+    /// Completes with an error once a server has been silent for [`SILENCE_TIMEOUT`].
     async fn wait_for_silence(&self, server: &Name) -> Error {
         loop {
             self.wait_until(|state| !is_responsive(state, server)).await;

@@ -1,4 +1,4 @@
-//! Finds out whether the container runs on the target.
+//! Waits for the container to start on the target, and checks that it stays up.
 
 use super::Task;
 use crate::{clock, http::transfers::steps};
@@ -11,8 +11,8 @@ use api::{
 use axum::http::Method;
 use tokio::time::timeout;
 
-/// A program without a health check counts as healthy at once, so it also has to last this long. A later failure does not undo the
-/// move, because the target has newer data than the source by then.
+/// How long the container must keep running on the target, because a program without a health check counts as healthy at once. A
+/// later failure does not undo the move, because the target has newer data than the source by then.
 const MIN_UPTIME: Span = Span::seconds(1);
 
 impl Task {
@@ -20,7 +20,7 @@ impl Task {
         if let Some(up) = transfer.up {
             return self.wait_for_min_uptime(transfer, up).await;
         }
-        // Without a limit: a target that is cut off may be running the container.
+        // This wait has no timeout, because an unreachable target may be running the container.
         self.wait_for_server(&transfer.view.to).await?;
         self.wait_until_started(transfer).await?;
         if transfer.target.power == Power::On {

@@ -1,4 +1,5 @@
-//! Does what the records of volumes ask for, each duty in a task of its own. A new manager finds the same duties in the store.
+//! Reconciles volume records: binding, copying, fail-over and moves, each in its own task. The work is derived from the store, so
+//! a new manager resumes it.
 
 mod moving;
 mod replication;
@@ -20,25 +21,25 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// The longest pause. Every change of the cluster wakes it earlier.
+/// The longest time between two passes. Every change in the cluster triggers one earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
-/// Shortest and longest pause after an error.
+/// The minimum and maximum backoff after an error.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum TaskKind {
-    /// Create it on the server of its first container.
+    /// Create the volume on the server of its first container.
     Bind(Name),
     /// Choose servers for missing copies.
     AssignCopies,
-    /// Keep the copy on this server fresh.
+    /// Keep the copy on this server up to date.
     Replicate(Name),
-    /// Fail over when the lease runs out.
+    /// Fail over when the holder's lease expires.
     WatchLease,
     Move(u64),
 }
 
-/// A duty ends with the epoch that it was begun in.
+/// Identifies a running task. A task ends when its volume's epoch changes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     volume: String,
@@ -56,7 +57,7 @@ fn needed_tasks(state: &ClusterState, volume: &Volume) -> Vec<TaskKind> {
     let present: Vec<&Name> = volume.copies.keys().filter(|server| state.servers.contains_key(*server)).collect();
     let lacks = volume.moving.is_none() && volume.replication.is_some_and(|wanted| present.len() + 1 < wanted.copies.into());
     let fill = (lacks && !plan::storage::volume::copy_servers(state, volume).is_empty()).then_some(TaskKind::AssignCopies);
-    // The first of the volumes that move together moves them all.
+    // Of the volumes that move together, the first one's task moves them all.
     let is_first =
         || state.volumes.values().find(|other| volumes::moves_with(other, volume)).is_some_and(|first| first.name == volume.name);
     let moving = volume.moving.as_ref().filter(|_| is_first()).map(|moving| TaskKind::Move(moving.id));
@@ -105,11 +106,12 @@ impl Task {
     async fn run(&self) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         if let Some(volume) = self.volume_if_needed(&self.cluster_state()).filter(|_| self.key.kind == TaskKind::WatchLease) {
-            // A lease from an earlier time with copies has long run out, and the holder has had no chance to renew it.
+            // Start a fresh lease. One left from an earlier period with copies has long expired, and the holder has had no chance
+            // to renew it.
             failover::lease(&self.control, &volume, true);
         }
         while let Some(volume) = self.volume_if_needed(&self.cluster_state()) {
-            // These futures hold several snapshots each, which is too much for a thread's stack.
+            // These futures are boxed because each holds several cluster states, which is too much for a thread's stack.
             let outcome = match &self.key.kind {
                 TaskKind::Bind(server) => self.bind(&volume, server).await,
                 TaskKind::AssignCopies => {
@@ -132,7 +134,7 @@ impl Task {
         self.control.cache.current().state
     }
 
-    /// The volume, while it has this duty.
+    /// Returns the volume if it still needs this task.
     fn volume_if_needed(&self, state: &ClusterState) -> Option<Arc<Volume>> {
         let volume = state.volumes.get(&self.key.volume).filter(|volume| volume.epoch == self.key.epoch);
         volume.filter(|volume| needed_tasks(state, volume).contains(&self.key.kind)).cloned()
@@ -142,7 +144,7 @@ impl Task {
         let _ = self.control.cache.subscribe().wait_for(|cached| condition(&cached.state)).await;
     }
 
-    /// Shows an error until the duty works again. Only the first of a series becomes an event.
+    /// Sets or clears this task's error, which is shown with the volume. Only the first error of a series becomes an event.
     fn set_error(&self, error: Option<Error>) {
         let (Key { volume, kind, epoch }, board) = (&self.key, &self.control.volumes);
         let task = format!("{kind:?} {epoch}");
@@ -178,7 +180,8 @@ impl Task {
         bound.await.map(drop)
     }
 
-    /// A volume that nothing mounts waits for its holder: a fail-over could only lose data.
+    /// Waits for the holder's lease to expire, then fails over. A volume that nothing mounts waits for its holder instead,
+    /// because a fail-over could only lose data.
     async fn watch_lease(&self, volume: &Volume) -> Result<()> {
         let left = match failover::lease(&self.control, volume, false).remaining(clock::now().0) {
             Some(left) => left.duration(),

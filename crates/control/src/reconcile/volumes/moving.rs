@@ -1,5 +1,5 @@
-//! Carries out the move of a group of volumes. One commit changes the holder and the plans. Until then the source is the holder, and
-//! its containers run again after any failure.
+//! Moves a group of volumes. One commit changes the holder and the plans. Until then the source remains the holder, and its
+//! containers restart after any failure.
 
 use super::Task;
 use crate::{
@@ -23,10 +23,10 @@ use axum::http::Method;
 use plan::{ImageCopy, storage::volume::Group};
 use std::time::Duration;
 
-/// Longest wait for a server that only tidies up.
+/// The timeout for a cleanup request to a server.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One try.
+/// One attempt to move a group of volumes.
 struct Attempt<'a> {
     task: &'a Task,
     lead: &'a Volume,
@@ -38,7 +38,7 @@ struct Attempt<'a> {
 }
 
 impl Task {
-    /// A server that does not answer interrupts the move. Any other error ends it.
+    /// Runs the move. An unreachable server interrupts it, and it is retried; any other error aborts it.
     pub(super) async fn run_move(&self, lead: &Volume) -> Result<()> {
         let (Some(from), Some(moving), state) = (&lead.holder, &lead.moving, self.cluster_state()) else { return Ok(()) };
         let epochs: Epochs =
@@ -71,7 +71,7 @@ impl Attempt<'_> {
         });
         switch.await?;
         self.epochs.keys().for_each(|name| volumes::record_event(control, name, format!("moved from {} to {to}", self.from)));
-        // A container that is not started takes over its files now. The others refuse.
+        // Let each stopped container adopt its files now. The agent rejects this for the others, which is harmless.
         for files in &self.containers {
             self.notify_target(&format!("{}/{}/prepare", path::INSTANCES, files.id), files).await;
         }
@@ -81,7 +81,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the snapshots that the target has too.
+    /// Copies the volumes, their snapshots and the images to the target. Returns the snapshots that the target now has too.
     async fn copy(&self) -> Result<Vec<Snapshots>> {
         let mut carried = Vec::new();
         for (name, epoch) in &self.epochs {
@@ -97,7 +97,8 @@ impl Attempt<'_> {
         relay.finish().await.map(|()| carried)
     }
 
-    /// Oldest first and over each other, so that only their differences are sent, and they share blocks on the target as well.
+    /// Copies a volume's snapshots, oldest first and each on top of the previous one. Only their differences are sent, and they
+    /// share blocks on the target as well.
     async fn copy_snapshots(&self, name: &str, epoch: u64) -> Result<Vec<Snapshots>> {
         let (control, to, mut carried) = (&self.task.control, &self.moving.to, Vec::new());
         let there = inspect(control, to, name).await?;
@@ -164,7 +165,7 @@ impl Attempt<'_> {
         self.epochs.keys().for_each(|name| self.task.control.volumes.with_entry(name, |notes| notes.progress = progress));
     }
 
-    /// Removes the files of containers on the target, unless the next move is bringing them there.
+    /// Removes the containers' files from the target, unless a new move is already copying them there.
     async fn discard(&self) {
         for files in &self.containers {
             if self

@@ -1,4 +1,4 @@
-//! Sessions between the holder of a volume and another server, and the one that keeps a copy fresh.
+//! Sync sessions between a volume's holder and another server, including the session that keeps a copy up to date.
 
 use super::Task;
 use crate::{
@@ -17,13 +17,14 @@ use api::{
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// So many rounds begin within the time that a copy stays fresh. One may then fail, or take twice as long.
+/// The number of sync rounds that start within the time for which a copy counts as fresh. One of them may then fail, or take
+/// twice as long.
 const ROUNDS: u64 = 3;
-/// A server that is lost for so long ends a session. A busy one may seem lost for a moment.
+/// How long a server must be lost before its session ends. A busy server may appear lost for a moment.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Task {
-    /// Does work with some servers, until one of them is lost or the duty ends.
+    /// Runs `work` until it finishes, one of the servers is lost, or the task is no longer needed.
     pub(super) async fn run_while_reachable<T>(&self, servers: [&Name; 2], work: impl Future<Output = Result<T>>) -> Result<T> {
         let reach = |now: &ClusterState| {
             servers.iter().try_for_each(|server| admit::volume::check_reachable(now, &self.key.volume, server))
@@ -66,12 +67,12 @@ impl Task {
         })
     }
 
-    /// The session stays open, so that each round reads only the files that have changed.
+    /// Runs sync rounds while the volume has copies. The session stays open, so that each round reads only the changed files.
     async fn run_rounds(&self, from: &Name, order: &SyncRequest) -> Result<()> {
         let mut relay = self.open(from, order, |_| {}).await?;
         let wanted = |now: &ClusterState| now.volumes.get(&self.key.volume).and_then(|volume| volume.replication);
         while let Some(replication) = wanted(&self.cluster_state()) {
-            // The holder captures the volume after this, so the copy is at least so new.
+            // The holder captures the volume after this time, so the copy is at least this recent.
             let taken = clock::now();
             relay.round(false, None).await?;
             self.edit(|_, volume| volume.copies.get_mut(&order.to).into_iter().for_each(|copy| *copy = Some(taken))).await?;

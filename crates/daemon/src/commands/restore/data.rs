@@ -1,4 +1,4 @@
-//! Puts fetched data where the agent finds it when it starts.
+//! Installs restored volumes, container files and images where the agent expects them when it starts.
 
 use crate::{config, processes::agent};
 use api::{
@@ -21,7 +21,7 @@ pub fn volumes(scratch: &Scratch, server: &Name, parts: &ServerContents, state: 
         let name = volume_name(parts, server, saved);
         Subject::Volume(name.clone()).check()?;
         let (item, record) = (contents::volume(saved), state.volumes.get(&name));
-        // Old data on a holder would be shipped over the newer copies.
+        // Skip shared and replicated volumes. On a holder, the old data would overwrite the newer copies.
         if record.is_some_and(|volume| volume.capabilities().shared || !volume.copies.is_empty()) {
             base::stdio::note(&format!("note: volume {name} is left out, because it may have newer data elsewhere"));
             continue;

@@ -1,7 +1,7 @@
-//! `roost restore`: this bare machine becomes a server of a cluster's backup, with that server's name and key.
+//! `roost restore`: turns this empty machine into one of the servers in a cluster's backup, with that server's name and key.
 //!
-//! The file that makes it a server is written last. A restore that fails removes what it has written, and the next one does so
-//! for one that was killed.
+//! The configuration file, which makes the machine a server, is written last. A failed restore removes what it has written. If a
+//! restore is killed, the next one cleans up after it.
 
 mod data;
 
@@ -32,14 +32,15 @@ use wire::{
     identity::{self, Identity},
 };
 
-/// Holds the scratch directories. While it exists, everything in the state directory belongs to an unfinished restore.
+/// The directory for a restore's temporary files. While it exists, everything in the state directory belongs to an unfinished
+/// restore.
 const SCRATCH_DIR: &str = "restoring";
-/// Longest wait for an old server to accept a connection.
+/// The connection timeout when checking whether a server from the backup is still running.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The exit code of a dry run that would change something.
 const WOULD_CHANGE: u8 = 2;
 
-/// Runs it.
+/// Restores the server, starts the daemon and waits until the server is alive. A dry run only prints the plan.
 pub fn run(request: &Recovery) -> Result<u8> {
     let lock = lock_empty_machine()?;
     let restored = Restoration::read(request).and_then(Restoration::execute);
@@ -56,7 +57,7 @@ pub fn run(request: &Recovery) -> Result<u8> {
     Ok(0)
 }
 
-/// Makes sure that this machine has nothing to lose, and that no other restore runs.
+/// Checks that this machine has no Roost state to lose, and takes the lock that excludes other restores.
 fn lock_empty_machine() -> Result<File> {
     let (state, hint) = (Path::new(path::STATE_DIR), "to delete all of Roost on this machine: roost down");
     if let Some(config) = config::load()? {
@@ -64,7 +65,7 @@ fn lock_empty_machine() -> Result<File> {
         return Err(error.hint("for a volume, container or database: roost backup restore <name>"));
     }
     config::create_private_dir(state)?;
-    // The store locks the state directory itself.
+    // Lock the run directory, because the store takes its own lock on the state directory.
     config::create_private_dir(Path::new(path::RUN_DIR))?;
     let lock = File::open(path::RUN_DIR).map_err(cannot("open the run directory"))?;
     lock.try_lock().map_err(|_| Error::conflict("another restore is running on this machine"))?;
@@ -110,7 +111,7 @@ impl<'a> Restoration<'a> {
         Ok(Self { request, point, indexes, state: RecoveredStore::read(&state)?, keys: state.keys })
     }
 
-    /// None after a dry run.
+    /// Performs the restore, and returns the server's configuration with notes for the user. Returns `None` after a dry run.
     fn execute(mut self) -> Result<Option<(Config, Vec<String>)>> {
         let (server, gathers) = (self.server()?, self.request.server.is_none());
         if gathers && !self.request.all {
@@ -133,7 +134,7 @@ impl<'a> Restoration<'a> {
         config::save(&config).map(|()| Some((config, notes)))
     }
 
-    /// The server that this machine becomes.
+    /// Returns the spec of the server that this machine becomes, with its new address.
     fn server(&self) -> Result<ServerSpec> {
         let name = self.request.server.as_ref().unwrap_or(&self.point.lead);
         let saved = self.state.state.servers.get(name).filter(|_| self.indexes.contains_key(name));
@@ -184,7 +185,8 @@ impl<'a> Restoration<'a> {
         Ok(())
     }
 
-    /// The key stays, because the other servers know this one by it. The certificate may have expired.
+    /// Issues a new certificate, because the saved one may have expired. The key is kept, because the other servers identify this
+    /// one by it.
     fn renew(&self, saved: Identity, server: &ServerSpec) -> Result<()> {
         let (request, subject) =
             (wire::authority::signing_request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
@@ -201,7 +203,8 @@ impl<'a> Restoration<'a> {
     }
 }
 
-/// Gathering removes the other servers from the cluster. One that still runs has newer data than the backup.
+/// Fails if any server from the backup still accepts connections. Restoring all data onto one machine removes the other servers
+/// from the cluster, and a running one has newer data than the backup.
 fn require_no_survivor(state: &ClusterState) -> Result<()> {
     let answers = |server: &ServerSpec| {
         TcpStream::connect_timeout(&SocketAddr::new(server.address, path::AGENT_PORT), CONNECT_TIMEOUT).is_ok()

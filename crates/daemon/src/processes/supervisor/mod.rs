@@ -1,9 +1,9 @@
-//! The parent of the daemon's processes: starts them, starts again what dies, and ends with all of them.
+//! The supervisor of the daemon's child processes. It starts them, restarts any that exits, and stops them all at shutdown.
 //!
-//! *Invariant:* no child outlives the supervisor, however it ends. What the children themselves let go (shims of containers)
-//! belongs to the machine's first process and is none of our business.
+//! *Invariant:* no child outlives the supervisor, however the supervisor exits. Processes that the children detach, such as
+//! container shims, are adopted by init and are not supervised.
 //!
-//! Without an async runtime, so that it stays small and has little to die of.
+//! It uses no async runtime, so that it stays small and has few ways to fail.
 
 use base::backoff::Backoff;
 use nix::{
@@ -29,63 +29,62 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The first pause before a dead child is started again.
+/// The initial delay before a child that has exited is restarted.
 const MIN_RESTART_DELAY: Duration = Duration::from_millis(20);
-/// The longest such pause.
+/// The maximum delay before a child is restarted.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
-/// A child that lived this long begins again with the first pause.
+/// A child that has run this long has its restart delay reset to the initial value.
 const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
-/// How long children may take to end before they are killed.
+/// How long children may take to exit after SIGTERM before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
-/// How long killed children may take to be gone.
+/// How long to wait for children to exit after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A log longer than this, in bytes, is put aside. One old one is kept.
+/// The size in bytes above which a log is rotated. One previous log is kept.
 const MAX_LOG_BYTES: u64 = 10 * 1024 * 1024;
-/// What the C library may keep of memory that a child has given back. By default each thread has a heap and a store of its own, for
-/// blocks of up to 1 KiB; an agent has some twenty threads that do this today and that tomorrow, and would fill all of these for days.
+/// The environment variable that limits how much freed memory glibc retains in a child. By default each thread has its own arena,
+/// and a cache for blocks of up to 1 KiB. An agent has about twenty threads with changing work, which would keep filling all of
+/// those for days.
 const MALLOC_TUNABLES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.arena_max=2:glibc.malloc.tcache_max=256");
-/// How often logs are measured.
+/// How often the size of each log is checked.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A process to keep alive.
+/// A child process that the supervisor keeps running.
 #[derive(Clone, Debug)]
 pub struct Child {
-    /// What it is called; also the name of its log.
+    /// The child's name, which is also the name of its log file.
     pub name: &'static str,
-    /// Program and arguments.
+    /// The program and its arguments.
     pub argv: Vec<OsString>,
 }
 
-/// Why children cannot be supervised at all.
+/// An error that prevents the supervisor from working at all.
 #[derive(Debug, thiserror::Error)]
 pub enum SupervisorError {
-    /// Nothing to run.
+    /// The named child has an empty command line.
     #[error("the command line of {0} is empty")]
     Empty(&'static str),
-    /// Logs have no place.
+    /// The log directory cannot be created.
     #[error("cannot make the log directory {path}: {source}")]
     LogDir {
-        /// Where.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
-    /// Signals or descriptors cannot be waited for.
+    /// Waiting for signals or for a child's exit failed.
     #[error("cannot wait for signals: {0}")]
     Wait(#[from] nix::Error),
-    /// Even SIGKILL did not end it.
+    /// The named child did not exit even after SIGKILL.
     #[error("{0} does not end")]
     Unkillable(&'static str),
 }
 
-/// Runs the children until SIGTERM or SIGINT, starting again each that ends; then ends them all: SIGTERM, ten seconds, SIGKILL.
-/// Their output is appended to `<log_dir>/<name>.log`.
+/// Runs the children and restarts each one that exits or cannot be started. On SIGTERM or SIGINT, it sends them SIGTERM, then
+/// SIGKILL after ten seconds. Their output is appended to `<log_dir>/<name>.log`.
 ///
-/// Must be called on the main thread, before any other is started: children are tied to the thread that starts them, and
-/// signals must be blocked on all. A child that cannot be started is tried again like one that died.
+/// Call this on the main thread before any other thread is started. A child is killed when the thread that started it exits, and
+/// the signals must be blocked on all threads.
 ///
 /// # Errors
-/// An empty command line, no log directory, no means to wait; or a child that cannot even be killed.
+/// Fails if a command line is empty, the log directory cannot be created, waiting fails, or a child cannot be killed.
 pub fn supervise(children: Vec<Child>, log_dir: &Path) -> Result<(), SupervisorError> {
     if let Some(empty) = children.iter().find(|child| child.argv.is_empty()) {
         return Err(SupervisorError::Empty(empty.name));
@@ -99,7 +98,7 @@ pub fn supervise(children: Vec<Child>, log_dir: &Path) -> Result<(), SupervisorE
     ran.and(stop_all(&mut slots))
 }
 
-/// Until told to stop.
+/// Runs the supervision loop until SIGTERM or SIGINT arrives.
 fn run(slots: &mut [Slot], signals: &SignalFd) -> Result<(), SupervisorError> {
     let mut measured = base::env::instant();
     loop {
@@ -116,17 +115,17 @@ fn run(slots: &mut [Slot], signals: &SignalFd) -> Result<(), SupervisorError> {
     }
 }
 
-/// How long nothing has to be done.
+/// Returns how long the loop may sleep until the next restart or log check is due.
 fn next_wakeup(slots: &[Slot], now: Instant) -> Duration {
     let next = slots.iter().filter_map(|slot| match slot.state {
         State::Waiting(until) => Some(until.saturating_duration_since(now)),
         State::Running(_) => None,
     });
-    // Poll counts whole milliseconds: rounded up, so as not to look too early again and again.
+    // `poll` counts whole milliseconds. Round up, so that the loop does not repeatedly wake too early.
     next.min().map_or(LOG_CHECK_INTERVAL, |next| next.min(LOG_CHECK_INTERVAL) + Duration::from_millis(1))
 }
 
-/// Waits for the end of a child, or a signal; whether it was a signal.
+/// Waits up to `limit` for a child to exit or a signal to arrive. Returns whether a signal arrived.
 fn wait(slots: &[Slot], signals: Option<&SignalFd>, limit: Duration) -> Result<bool, SupervisorError> {
     let ends = slots.iter().filter_map(|slot| match &slot.state {
         State::Running(running) => Some(running.handle.as_fd()),
@@ -141,7 +140,7 @@ fn wait(slots: &[Slot], signals: Option<&SignalFd>, limit: Duration) -> Result<b
     Ok(signals.is_some() && sources.first().and_then(PollFd::any).unwrap_or(false))
 }
 
-/// As the first process of a container everybody's orphans are ours, to be reaped only.
+/// Reaps orphaned processes if the supervisor is PID 1, as in a container, where it inherits all of them.
 fn reap_orphans(slots: &mut [Slot]) -> Result<(), SupervisorError> {
     if std::process::id() != 1 {
         return Ok(());
@@ -159,11 +158,11 @@ fn reap_orphans(slots: &mut [Slot]) -> Result<(), SupervisorError> {
     }
 }
 
-/// Ends all that run: asks, waits, kills.
+/// Stops all running children with SIGTERM, and with SIGKILL after the grace period.
 fn stop_all(slots: &mut [Slot]) -> Result<(), SupervisorError> {
     for (signal, limit) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, KILL_TIMEOUT)] {
         for pid in slots.iter().filter_map(Slot::pid) {
-            // One that ended meanwhile is not yet reaped, so the number still means it.
+            // A child that has exited meanwhile is not reaped yet, so its pid cannot have been reused.
             let _ = kill(pid, signal);
         }
         let deadline = base::env::instant() + limit;
@@ -175,7 +174,7 @@ fn stop_all(slots: &mut [Slot]) -> Result<(), SupervisorError> {
     stays.map_or(Ok(()), |name| Err(SupervisorError::Unkillable(name)))
 }
 
-/// A child and what it has come to.
+/// A supervised child, with its state and restart backoff.
 struct Slot {
     child: Child,
     log: PathBuf,
@@ -185,7 +184,7 @@ struct Slot {
 
 enum State {
     Running(Running),
-    /// To be started at this time.
+    /// The child is not running, and will be started at this time.
     Waiting(Instant),
 }
 
@@ -210,7 +209,7 @@ impl Slot {
         }
     }
 
-    /// Notices its end, and starts it when it is time.
+    /// Checks whether the child has exited, and starts it if its restart is due.
     fn poll(&mut self, now: Instant) {
         if let State::Running(running) = &mut self.state
             && let Some(how) = exit_description(&mut running.process)
@@ -246,7 +245,7 @@ impl Slot {
         self.state = State::Waiting(now + pause);
     }
 
-    /// While ending: no more starting again.
+    /// Whether the child is still running. It is used during shutdown, so it never restarts the child.
     fn still_runs(&mut self) -> bool {
         let now = base::env::instant();
         if let State::Running(running) = &mut self.state
@@ -260,19 +259,20 @@ impl Slot {
 
     fn start(&self, now: Instant) -> io::Result<Running> {
         rotate_log(&self.log);
-        // On a disk that has not even room for a name it runs all the same, and says nothing.
+        // If the disk is too full even to create the log, run the child anyway and discard its output.
         let log = File::options().create(true).append(true).mode(0o600).open(&self.log);
         let log = log.or_else(|_| File::options().write(true).open("/dev/null"))?;
         let (program, args) = self.child.argv.split_first().ok_or_else(|| io::Error::other("empty command line"))?;
         let mut command = Command::new(program);
-        // A group of its own, so that Ctrl-C reaches only the supervisor, which then ends everybody in order.
+        // Use a separate process group, so that Ctrl-C reaches only the supervisor, which then stops the children in an orderly
+        // way.
         command.args(args).process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         command.env(MALLOC_TUNABLES.0, MALLOC_TUNABLES.1);
         for variable in crate::processes::systemd_notify::VARIABLES {
             command.env_remove(variable);
         }
         let parent = Pid::this();
-        // SAFETY: only system calls that are allowed between fork and exec.
+        // SAFETY: the closure makes only system calls that are allowed between `fork` and `exec`.
         unsafe { command.pre_exec(move || die_with_parent(parent)) };
         let mut process = command.spawn()?;
         match open_pidfd(process.id()) {
@@ -285,7 +285,7 @@ impl Slot {
     }
 }
 
-/// How it ended, if it has. That somebody else has reaped it means so, too.
+/// Describes how the process exited, or returns `None` while it runs. A process that was reaped elsewhere counts as exited.
 fn exit_description(process: &mut std::process::Child) -> Option<String> {
     match process.try_wait() {
         Ok(status) => status.map(|status| status.to_string()),
@@ -293,7 +293,7 @@ fn exit_description(process: &mut std::process::Child) -> Option<String> {
     }
 }
 
-/// Describes the end of a child that `waitpid` reported, in the words of [`ended`].
+/// Describes an exit that `waitpid` reported, in the same format as [`exit_description`].
 fn describe_wait_status(status: WaitStatus) -> String {
     match status {
         WaitStatus::Signaled(_, signal, _) => format!("signal: {} ({signal})", signal as i32),
@@ -302,7 +302,8 @@ fn describe_wait_status(status: WaitStatus) -> String {
     }
 }
 
-/// In the child: die with the parent, which may have died before this was said; and take signals again.
+/// Runs in the child after `fork`. Arranges for the child to be killed when its parent exits, fails if the parent has already
+/// exited, and unblocks all signals.
 fn die_with_parent(parent: Pid) -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if getppid() != parent {
@@ -312,17 +313,17 @@ fn die_with_parent(parent: Pid) -> io::Result<()> {
 }
 
 fn open_pidfd(pid: u32) -> io::Result<OwnedFd> {
-    // SAFETY: pidfd_open(2) takes two numbers and gives a new descriptor or -1.
+    // SAFETY: pidfd_open(2) takes only integers, and returns a new descriptor or -1.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
     match i32::try_from(fd) {
-        // SAFETY: the kernel just gave us this descriptor.
+        // SAFETY: the kernel has just returned this descriptor, so nothing else owns it.
         Ok(fd) if fd >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(fd) }),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// Copies a log that has grown too long to `<log>.1` and empties it: whoever writes to its end goes on at the beginning. Without room
-/// for the copy it is emptied all the same.
+/// Rotates a log that is too large by copying it to `<log>.1` and truncating it. A writer in append mode continues at the start.
+/// The log is truncated even if there is no space for the copy.
 fn rotate_log(log: &Path) {
     if !fs::metadata(log).is_ok_and(|meta| meta.len() > MAX_LOG_BYTES) {
         return;

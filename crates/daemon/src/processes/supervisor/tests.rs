@@ -1,4 +1,5 @@
-//! Tests with real processes. SIGTERM is sent to the supervising thread alone, for the test's other threads do not block it.
+//! Tests of the supervisor with real processes. SIGTERM is sent only to the supervising thread, because the test's other threads
+//! do not block it.
 
 use super::*;
 use std::{sync::mpsc, thread::JoinHandle};
@@ -9,12 +10,12 @@ struct Run {
     dir: tempfile::TempDir,
 }
 
-/// A child that runs a script in the directory of the test.
+/// Returns a child that runs a shell script.
 fn shell(name: &'static str, script: &str) -> Child {
     Child { name, argv: ["sh", "-c", script].map(OsString::from).to_vec() }
 }
 
-/// Supervises on a thread of its own; `$DIR` in scripts is the test's directory.
+/// Starts the supervisor on its own thread. `$DIR` in the children's arguments is replaced with the test's directory.
 fn start(children: Vec<Child>) -> Run {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
@@ -50,7 +51,7 @@ impl Run {
 
     fn stop(self) -> Result<Duration, SupervisorError> {
         let began = base::env::instant();
-        // SAFETY: tgkill(2) takes three numbers.
+        // SAFETY: tgkill(2) takes only integers.
         let sent = unsafe { libc::syscall(libc::SYS_tgkill, std::process::id(), self.id.as_raw(), libc::SIGTERM) };
         assert_eq!(sent, 0);
         self.thread.join().unwrap().map(|()| began.elapsed())
@@ -86,7 +87,7 @@ fn restart_delays_grow() {
     let times: Vec<u64> = run.wait_lines("times", 6).iter().map(|t| t.parse().unwrap()).collect();
     run.stop().unwrap();
     let pauses: Vec<u64> = times.windows(2).map(|w| (w[1] - w[0]) / 1_000_000).collect();
-    // 20, 40, 80, 160, 320 ms, and whatever a process takes to start.
+    // The delays are 20, 40, 80, 160 and 320 ms, plus the time that a process takes to start.
     for (pause, least) in pauses.iter().zip([20, 40, 80, 160, 320]) {
         assert!((least..least + 500).contains(pause), "{pauses:?}");
     }
@@ -137,7 +138,7 @@ fn a_child_that_ignores_sigterm_is_killed() {
 
 #[test]
 fn children_die_with_a_supervisor_that_is_gone() {
-    // The tie is to the thread that starts a child: here it ends without a word.
+    // The parent-death signal is tied to the thread that starts the child. Here that thread exits without stopping the child.
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     let mut running =

@@ -1,7 +1,8 @@
-//! Reads: answered from the replica at once, or when there is news of what they are about.
+//! Serves reads from the replica, either at once or, for a blocking query, when the requested data changes.
 //!
-//! A read that shows a lock or a session first confirms with the manager that the replica is current. Otherwise a client behind a
-//! healing partition would see itself as the holder of a lock that it has lost, and Patroni promotes its database on that evidence.
+//! A read that shows a lock or a session first confirms with the manager that the replica is current. Otherwise a client that is
+//! recovering from a network partition could see itself as the holder of a lock that it has lost, and Patroni would promote its
+//! database on that evidence.
 
 use super::{Context, Reply, request::body};
 use crate::consul::replica::Replica;
@@ -10,36 +11,37 @@ use discovery::{Command, State};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{timeout, timeout_at};
 
-/// A part of the wait by which clients are spread that began to wait at the same moment, as in Consul.
+/// The divisor for the random extra wait of a blocking query: up to 1/16 of the wait time, as in Consul. It spreads out clients
+/// that started to wait at the same moment.
 const JITTER_DIVISOR: u32 = 16;
-/// An endpoint that has just started hears of the manager within this time.
+/// The time that a read waits for a newly started endpoint to receive its first state from the manager.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for the manager to confirm a read. Consul holds a request for as long while it has no leader.
+/// The timeout for the manager to confirm a read. Consul holds a request for the same time while it has no leader.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// What a read is about: whoever waits for news of it is told of nothing else.
+/// The part of the state that a read depends on. A blocking query returns only when that part changes.
 #[derive(Clone, Copy)]
 pub enum Topic<'a> {
-    /// Nodes and services.
+    /// All nodes and services.
     Catalog,
-    /// Nodes, services and checks.
+    /// All nodes, services and checks.
     Health,
-    /// Instances of one service and their checks.
+    /// The instances of one service, and their checks.
     Service(&'a str),
-    /// One instance of a service, by `<node>/<id>`.
+    /// One instance of a service, identified by `<node>/<id>`.
     Instance(&'a str),
-    /// A key.
+    /// One key of the key-value store.
     Pair(&'a str),
-    /// The keys with a prefix.
+    /// All keys with this prefix.
     Pairs(&'a str),
     /// All sessions.
     Sessions,
-    /// What was called out.
+    /// All user events.
     Events,
 }
 
 impl Topic<'_> {
-    /// The index with which it changed last. Never 0, with which nobody could wait.
+    /// Returns the index at which this part of the state last changed. It is never 0, because a client cannot block on index 0.
     pub fn index(&self, state: &State) -> u64 {
         let health = || state.nodes.last_modified().max(state.services.last_modified()).max(state.checks.last_modified());
         let index = match self {
@@ -55,7 +57,7 @@ impl Topic<'_> {
         index.max(1)
     }
 
-    /// Whether the answer shows sessions or a locked key.
+    /// Whether a read of this topic would show a session or a locked key.
     fn shows_lock(&self, state: &State) -> bool {
         match self {
             Self::Pair(key) => state.pairs.get(key).is_some_and(|row| row.session.is_some()),
@@ -66,7 +68,8 @@ impl Topic<'_> {
     }
 }
 
-/// Answers a read.
+/// Serves a read, building the reply with `show`. A blocking query first waits for `topic` to change, and a read that must be
+/// consistent is confirmed with the manager.
 pub async fn read(ctx: &Context<'_>, topic: Topic<'_>, show: impl Fn(&State) -> Result<Reply>) -> Result<Reply> {
     let wait = ctx.call.wait()?;
     let max_stale = ctx.call.get("max_stale").map(body::parse_duration).transpose()?.filter(|limit| *limit > 0);
@@ -86,7 +89,8 @@ pub async fn read(ctx: &Context<'_>, topic: Topic<'_>, show: impl Fn(&State) -> 
     }
 }
 
-/// A state with everything that the manager had decided before this call. An empty transaction returns the manager's index.
+/// Returns a state that includes everything the manager had decided before this call. It submits an empty transaction, which
+/// returns once the replica has reached the manager's index.
 async fn confirmed_state(ctx: &Context<'_>) -> Result<Arc<State>> {
     let barrier = timeout(CONFIRM_TIMEOUT, ctx.endpoint.writer.submit(Command::Transaction(Vec::new())));
     let cause = match barrier.await {
@@ -97,7 +101,7 @@ async fn confirmed_state(ctx: &Context<'_>) -> Result<Arc<State>> {
     Err(Error::unreachable(format!("No cluster leader: {cause}")).hint("add ?stale to read the last known state"))
 }
 
-/// The first state that is new to somebody, or the last one when there was none in time.
+/// Waits for a state for which `is_new` is true. Returns the latest state if none arrives within `max_wait`.
 async fn wait_for_change(replica: &Replica, max_wait: Duration, is_new: impl Fn(&State) -> bool) -> Arc<State> {
     let until = base::env::timer() + max_wait;
     let mut moved = replica.subscribe();
@@ -111,7 +115,7 @@ async fn wait_for_change(replica: &Replica, max_wait: Duration, is_new: impl Fn(
     }
 }
 
-/// Up to a sixteenth of the wait.
+/// Returns a random duration of up to a sixteenth of `wait`.
 fn jitter(wait: Duration) -> Duration {
     (wait / JITTER_DIVISOR).mul_f64(f64::from(base::env::random_bytes::<1>()[0]) / 256.0)
 }

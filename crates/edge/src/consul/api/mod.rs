@@ -1,4 +1,4 @@
-//! The HTTP API: a request is read, the part of the API that knows its path answers, and reads wait for news if they are asked to.
+//! The server for Consul's HTTP API. It accepts connections, parses requests, and dispatches them to the handler for their path.
 
 mod blocking_query;
 mod handler;
@@ -28,16 +28,16 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Connections at once. Further ones wait in the kernel's queue.
+/// The maximum number of concurrent connections. Further ones wait in the kernel's accept queue.
 const CONNECTIONS_MAX: usize = 4096;
-/// Longest body that is read: a transaction of many large values.
+/// The maximum size of a request body in bytes. It allows for a transaction with several large values.
 const BODY_MAX: usize = 2 << 20;
-/// A request's head, and then its body, must come within this time.
+/// The timeout for receiving a request's headers, and again for receiving its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause after `accept` failed, which happens when file descriptors run out.
+/// The delay after a failed `accept`, which happens when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Listens for requests.
+/// Binds the HTTP port, and serves requests in a background task of `scope`.
 pub fn serve(endpoint: &Arc<Endpoint>, scope: &Scope) -> Result<()> {
     let address = SocketAddr::new(endpoint.options.address, endpoint.options.http);
     let (_, listener, _) = crate::dns::bind_sockets(address).map_err(|error| cannot_listen(address, &error))?;
@@ -100,18 +100,18 @@ async fn receive(request: Request<Incoming>, from: IpAddr) -> Result<ApiCall> {
     Ok(ApiCall::new(&head, body, from))
 }
 
-/// What an answer is made from.
+/// The inputs of a request handler: the endpoint and the parsed request.
 #[derive(Clone, Copy)]
 struct Context<'a> {
     endpoint: &'a Arc<Endpoint>,
     call: &'a ApiCall,
 }
 
-/// Parts of Consul's API that there is no counterpart of here.
+/// The sections of Consul's API that Roost does not implement. Requests to them get status 501.
 const UNSUPPORTED_APIS: [&str; 9] =
     ["acl", "connect", "query", "config", "coordinate", "operator", "snapshot", "peering", "namespace"];
 
-/// Has the part of the API answer that a path is of.
+/// Validates a request's datacenter and parameters, and passes it to the handler for its path.
 async fn dispatch(endpoint: &Arc<Endpoint>, call: &ApiCall) -> Result<Reply> {
     let ctx = Context { endpoint, call };
     call.all("dc").chain(call.all("datacenter")).try_for_each(|datacenter| ctx.check_datacenter(datacenter))?;

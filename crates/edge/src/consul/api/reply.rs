@@ -1,4 +1,4 @@
-//! What goes back: a status, a body, and what Consul says of its state in headers.
+//! Builds the HTTP responses of the Consul API: the status, the body, and the `X-Consul-*` headers.
 
 use super::ApiCall;
 use api::{Error, Kind, Result, error::sanitise_message};
@@ -16,12 +16,12 @@ const HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 const LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
-/// Whether a value passes a filter. Every value passes when there is no filter.
+/// Whether a value matches the filter. Every value matches if there is no filter.
 pub fn matches_filter(filter: Option<&Filter>, value: &impl Serialize) -> bool {
     filter.is_none_or(|filter| serde_json::to_value(value).is_ok_and(|value| filter.matches(&value)))
 }
 
-/// An answer.
+/// A response of the Consul API, before it is converted to HTTP.
 pub struct Reply {
     status: StatusCode,
     kind: HeaderValue,
@@ -41,58 +41,58 @@ impl Reply {
         }
     }
 
-    /// A value.
+    /// Creates a JSON reply, pretty-printed if the request has the `pretty` parameter.
     pub fn json<T: Serialize + ?Sized>(call: &ApiCall, value: &T) -> Result<Self> {
         let bytes = if call.has("pretty") { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
         let bytes = bytes.map_err(|error| Error::failed(format!("the answer cannot be written as JSON: {error}")))?;
         Ok(Self::new(200, JSON, bytes.into()))
     }
 
-    /// Those values of a list that the query's filter lets through.
+    /// Creates a JSON array reply from the values that match the request's filter.
     pub fn list<T: Serialize>(call: &ApiCall, values: Vec<T>) -> Result<Self> {
         let filter = call.filter()?;
         Self::json(call, &values.iter().filter(|value| matches_filter(filter.as_ref(), value)).collect::<Vec<_>>())
     }
 
-    /// Bytes as they are.
+    /// Creates a reply whose body is these bytes, unencoded.
     pub fn raw(bytes: Vec<u8>) -> Self {
         Self::new(200, TEXT, bytes.into())
     }
 
-    /// A sentence.
+    /// Creates a plain-text reply with this HTTP status.
     pub fn text(status: u16, text: impl Into<String>) -> Self {
         Self::new(status, TEXT, text.into().into())
     }
 
-    /// A page.
+    /// Creates an HTML reply.
     pub fn html(text: String) -> Self {
         Self::new(200, HeaderValue::from_static("text/html; charset=utf-8"), text.into())
     }
 
-    /// It was done, and there is nothing to say.
+    /// Creates a successful reply with an empty body.
     pub fn empty() -> Self {
         Self::new(200, JSON, Bytes::new())
     }
 
-    /// The same with another status.
+    /// Replaces the reply's HTTP status.
     pub fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
     }
 
-    /// The same, true at this index.
+    /// Sets the state index that is sent in the `X-Consul-Index` header.
     pub fn with_index(mut self, index: u64) -> Self {
         self.index = Some(index);
         self
     }
 
-    /// The same with a content hash, which a client can wait on.
+    /// Sets the content hash, which a client can use for a blocking query.
     pub fn with_hash(mut self, hash: &str) -> Self {
         self.hash = HeaderValue::from_str(hash).ok();
         self
     }
 
-    /// Why not, as Consul's clients expect it: a status and a sentence.
+    /// Converts an error into the form that Consul clients expect: an HTTP status and a plain-text message.
     pub fn error(error: &Error) -> Self {
         let status = match error.kind {
             Kind::Usage => 400,
@@ -105,7 +105,8 @@ impl Reply {
         Self::text(status, sanitise_message(format!("{}{hint}", error.message)))
     }
 
-    /// As it is sent, by an endpoint that has not heard of the manager for so many milliseconds.
+    /// Converts the reply into an HTTP response. `last_contact_ms` is how long the manager has been unreachable, or 0 while it is
+    /// connected.
     pub fn into_response(self, last_contact_ms: u64) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::new(self.body));
         *response.status_mut() = self.status;

@@ -1,4 +1,4 @@
-//! What is shown, in Consul's shapes.
+//! The JSON representations of nodes, services, checks, keys, sessions and events in Consul's responses.
 
 use discovery::{
     Behavior, Check, Instance, KeyResult, Labels, Node, Pair, Probe, Row, Service, Session, Stamp, State, UserEvent,
@@ -6,10 +6,10 @@ use discovery::{
 use serde::Serialize;
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// Nanoseconds in a millisecond.
+/// The number of nanoseconds in a millisecond.
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// Indexes of an entry.
+/// The indexes at which an entry was created and last modified, as Consul returns them.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Indexes {
@@ -23,7 +23,7 @@ impl From<Stamp> for Indexes {
     }
 }
 
-/// A node.
+/// A node in Consul's JSON format.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeView<'a> {
@@ -48,7 +48,7 @@ impl<'a> NodeView<'a> {
     }
 }
 
-/// Under which words Consul repeats an address.
+/// Returns the tags under which Consul repeats an IP address in `TaggedAddresses`.
 fn default_address_tags(address: &str) -> Vec<&'static str> {
     match address.parse() {
         Ok(IpAddr::V4(_)) => vec!["lan", "lan_ipv4", "wan", "wan_ipv4"],
@@ -57,7 +57,7 @@ fn default_address_tags(address: &str) -> Vec<&'static str> {
     }
 }
 
-/// An address with its port.
+/// An address and port in a service's `TaggedAddresses`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct AddressView<'a> {
@@ -85,7 +85,7 @@ impl WeightsView {
     }
 }
 
-/// A service as an agent and as the health of it show it.
+/// A service instance in the JSON format of Consul's agent and health APIs.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceView<'a> {
@@ -126,7 +126,7 @@ impl<'a> ServiceView<'a> {
     }
 }
 
-/// A service as the catalog shows it: with its node.
+/// A service instance in the JSON format of Consul's catalog API, which includes its node.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CatalogView<'a> {
@@ -177,7 +177,7 @@ impl<'a> CatalogView<'a> {
     }
 }
 
-/// A check.
+/// A health check in Consul's JSON format.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CheckView<'a> {
@@ -202,7 +202,7 @@ pub struct CheckView<'a> {
 }
 
 impl<'a> CheckView<'a> {
-    /// A check with what is known of its service.
+    /// Builds the view of a check, with the name and tags of its service if it has one.
     pub fn new(row: &'a Row<Check>, service: Option<&'a Service>) -> Self {
         let Check { node, id, name, notes, output, service: service_id, .. } = &row.value;
         Self {
@@ -224,13 +224,13 @@ impl<'a> CheckView<'a> {
         }
     }
 
-    /// The checks of an instance and of its node.
+    /// Builds the views of all checks of an instance, including those of its node.
     pub fn for_instance(instance: &'a Instance) -> Vec<Self> {
         let service = |check: &Check| (!check.service.is_empty()).then_some(&instance.service.value);
         instance.checks.iter().map(|check| Self::new(check, service(&check.value))).collect()
     }
 
-    /// A check with its service as this state has it.
+    /// Builds the view of a check, looking up its service in `state`.
     pub fn from_state(row: &'a Row<Check>, state: &'a State) -> Self {
         let service = state.services.get(&format!("{}/{}", row.node, row.service));
         Self::new(row, service.map(|service| &service.value))
@@ -247,7 +247,7 @@ fn kind(check: &Check) -> &'static str {
     }
 }
 
-/// Milliseconds as Go writes them; nothing when there are none.
+/// Formats milliseconds as a Go duration such as `10s`. Zero becomes an empty string.
 fn format_duration(millis: u64) -> String {
     match millis {
         0 => String::new(),
@@ -256,7 +256,7 @@ fn format_duration(millis: u64) -> String {
     }
 }
 
-/// An instance with its node and its checks.
+/// A service instance with its node and checks, in the JSON format of `/v1/health/service`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthView<'a> {
@@ -275,7 +275,7 @@ impl<'a> HealthView<'a> {
     }
 }
 
-/// A key with its value.
+/// An entry of the key-value store in Consul's JSON format.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PairView<'a> {
@@ -302,7 +302,7 @@ impl<'a> From<&'a KeyResult> for PairView<'a> {
     }
 }
 
-/// A session.
+/// A session in Consul's JSON format.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct SessionView<'a> {
@@ -338,7 +338,7 @@ impl<'a> From<&'a Row<Session>> for SessionView<'a> {
     }
 }
 
-/// Something that was called out.
+/// A user event in Consul's JSON format.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct EventView<'a> {

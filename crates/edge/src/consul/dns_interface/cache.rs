@@ -1,4 +1,4 @@
-//! Answers of others, for as long as they say that they hold.
+//! A cache of the answers from upstream resolvers, which keeps each answer for its TTL.
 
 use crate::dns::question::{HEADER_LEN, question_end};
 use base::sync::IgnorePoison as _;
@@ -9,24 +9,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Answers that are kept. When there are more, all begin anew.
+/// The maximum number of cached answers. When it is reached, expired answers are dropped, and the whole cache is cleared if that
+/// frees nothing.
 const MAX_ENTRIES: usize = 4096;
-/// Longest time that one is kept, whatever it says.
+/// The maximum time for which an answer is cached, regardless of its TTL.
 const MAX_TTL: Duration = Duration::from_secs(300);
 
-/// An answer, and when it came.
+/// A cached answer, with the time at which it arrived and its lifetime.
 struct CacheEntry {
     answer: Message,
     received: Instant,
     ttl: Duration,
 }
 
-/// What others have answered.
+/// A cache of upstream DNS answers, keyed by query.
 #[derive(Default)]
 pub struct Cache(Mutex<HashMap<Vec<u8>, CacheEntry>>);
 
 impl Cache {
-    /// The answer to this question, with the time that is left of it.
+    /// Returns the cached answer to a query, with its TTLs reduced by the time that it has been cached.
     pub fn find(&self, question: &[u8], now: Instant) -> Option<Vec<u8>> {
         let key = key(question)?;
         let kept = self.0.lock().ignore_poison();
@@ -40,12 +41,12 @@ impl Cache {
         let sections = [&mut answer.answers, &mut answer.authorities, &mut answer.additionals];
         sections.into_iter().flatten().for_each(|record| record.ttl = record.ttl.saturating_sub(spent));
         let bytes = answer.to_vec().ok()?;
-        // Number and question are the client's own, letter by letter.
+        // Copy the id and the question from the client's query, preserving the case of the name.
         let (asked, answered) = (question_end(question)?, question_end(&bytes)?);
         Some([&question[..2], &bytes[2..HEADER_LEN], &question[HEADER_LEN..asked], &bytes[answered..]].concat())
     }
 
-    /// Keeps an answer, if it says something that lasts.
+    /// Caches a reply, unless it is an error other than `NXDOMAIN`, is truncated, or has a TTL of zero.
     pub fn insert(&self, question: &[u8], reply: &[u8], now: Instant) {
         let (Some(key), Ok(answer)) = (key(question), Message::from_vec(reply)) else { return };
         let lasts = answer.all_sections().map(|record| record.ttl).min().unwrap_or(0);
@@ -65,8 +66,8 @@ impl Cache {
     }
 }
 
-/// What the answer depends on: the question in lower case, and how much the client takes. None: EDNS has options, which are between the
-/// client and who answers.
+/// Returns the cache key of a query: its flags, its question in lower case, and its EDNS record, which has the client's size
+/// limit. Returns `None` for a query with EDNS options, which are specific to the client and the resolver.
 fn key(question: &[u8]) -> Option<Vec<u8>> {
     let end = question_end(question)?;
     let rest = &question[end..];

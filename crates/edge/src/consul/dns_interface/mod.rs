@@ -1,4 +1,5 @@
-//! Names: what an endpoint answers over DNS. What a name means is decided by `discovery`; here it becomes records.
+//! The DNS interface of a discovery endpoint. The `discovery` crate resolves names, and this module turns the results into DNS
+//! records.
 
 mod cache;
 mod records;
@@ -24,10 +25,10 @@ use std::{
 };
 use zone::{Subject, Zone, ZoneQuery};
 
-/// Counters of turns. Names share them by their letters, which is harmless.
+/// The number of round-robin counters. Names are assigned to counters by hash, and sharing one is harmless.
 const ROTATION_COUNTERS: usize = 256;
 
-/// Who answers questions about names.
+/// The handler for an endpoint's DNS queries.
 struct DnsHandler {
     endpoint: Arc<Endpoint>,
     zone: Zone,
@@ -36,7 +37,7 @@ struct DnsHandler {
     rotations: [AtomicUsize; ROTATION_COUNTERS],
 }
 
-/// Listens at all ports for names.
+/// Starts serving DNS on all of the endpoint's DNS ports.
 pub fn serve(endpoint: &Arc<Endpoint>, scope: &Scope) -> Result<()> {
     let options = &endpoint.options;
     let own: Vec<_> = options.dns.iter().map(|port| SocketAddr::new(options.address, *port)).collect();
@@ -80,7 +81,8 @@ impl QueryHandler for DnsHandler {
 }
 
 impl DnsHandler {
-    /// Others are asked for clients of ours only.
+    /// Whether queries from this address may be forwarded to upstream resolvers. That is allowed for loopback and the configured
+    /// client ranges.
     fn is_client(&self, from: IpAddr) -> bool {
         let from = from.to_canonical();
         from.is_loopback() || self.endpoint.options.clients.iter().any(|range| range.contains(&from))
@@ -93,7 +95,7 @@ impl DnsHandler {
         self.cache.find(question, base::env::instant()).map_or(Verdict::Forward, Verdict::Reply)
     }
 
-    /// With which instance an answer begins: another each time.
+    /// Returns the round-robin offset for a name and advances it, so that each answer starts with a different instance.
     fn next_rotation(&self, subject: &Subject) -> usize {
         let Subject::Name(name) = subject else { return 0 };
         let letters = name.bytes().fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));

@@ -1,44 +1,45 @@
-//! The address records of a name, with the aliases that lead to them. Pure.
+//! Builds the address records for a name in the discovery domain, including any chain of CNAME records. It performs no I/O.
 //!
-//! The address of a service or a node can be a host name. That makes it an alias, which is followed here while it stays in the zone.
+//! The address of a service or node can be a host name. That becomes a CNAME, which is followed here for as long as it stays
+//! inside the zone.
 
 use crate::dns::reply::{Owner, Reply, Section, encode_name, kind, matches_type};
 use discovery::{Instance, NameMatch, State, has_tag, lookup_name};
 use std::{net::IpAddr, sync::Arc};
 
-/// Aliases in one chain. A longer chain ends without an address.
+/// The maximum number of CNAME records in one chain. A longer chain ends without an address.
 const ALIASES_MAX: usize = 8;
-/// Names that are looked up for one chain, in the search for an alias that leads to an address.
+/// The maximum number of names that are looked up while searching for a CNAME chain that ends at an address.
 const LOOKUPS_MAX: usize = 64;
 
-/// One question, and the state that answers it.
+/// The context for answering one DNS query from the discovery state.
 pub struct Lookup<'a> {
     pub domain: &'a str,
     pub datacenter: &'a str,
     pub state: &'a State,
-    /// The type of the records that are asked for.
+    /// The record type that the query asks for.
     pub kind: u16,
-    /// Rotates the instances, so that each is first in turn.
+    /// The round-robin offset, which selects the instance that comes first in the answer.
     pub rotation: usize,
 }
 
-/// The aliases that a name leads through, and the addresses of the last one.
+/// A chain of CNAME targets, and the addresses of the last one.
 #[derive(Default)]
 struct Chain<'a> {
     aliases: Vec<&'a str>,
     addresses: Vec<IpAddr>,
-    /// The aliases of the first name. They identify it when a chain returns to it under another spelling.
+    /// The CNAME targets of the first name. They detect a chain that loops back to that name under another spelling.
     first_hosts: Vec<&'a str>,
 }
 
 impl<'a> Lookup<'a> {
-    /// What a host name means here. None: it is outside of the zone.
+    /// Looks up a host name in the discovery state. Returns `None` if the name is outside the zone.
     pub fn find(&self, host: &str) -> Option<NameMatch<'a>> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         Some(lookup_name(self.state, host.strip_suffix(self.domain)?.strip_suffix('.')?, self.datacenter))
     }
 
-    /// The instances that have the tag, beginning with the one whose turn it is.
+    /// Returns the instances that have the tag, rotated by the round-robin offset.
     pub fn rotated<'t>(
         &self,
         all: &'a [Arc<Instance>],
@@ -48,7 +49,8 @@ impl<'a> Lookup<'a> {
         after.iter().chain(before).filter(move |one| tag.is_none_or(|tag| has_tag(one, tag)))
     }
 
-    /// Adds the records of a name to a section. `owner` is that name, or none for the name in the question.
+    /// Adds the CNAME and address records of a name to a section of the reply. `owner` is that name, or `None` for the name in
+    /// the query.
     pub fn add_addresses(&self, reply: &mut Reply, section: Section, owner: Option<&'a str>, found: &NameMatch<'a>) {
         let (mut chain, mut budget) = (Chain::default(), LOOKUPS_MAX);
         self.follow(found, &mut chain, &mut budget);
@@ -69,10 +71,10 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Extends the chain, and returns whether it ends at an address or outside of the zone.
+    /// Extends the CNAME chain, and returns whether it ends at an address or outside the zone.
     ///
-    /// A name with an alias can have no other record, so addresses come before aliases. Among several aliases, the first that leads
-    /// somewhere is taken. When none does, the chain shows the first of them.
+    /// A name with a CNAME can have no other record, so addresses take precedence over host names. Among several host names, the
+    /// first that resolves is used. If none does, the chain shows the first of them.
     fn follow(&self, found: &NameMatch<'a>, chain: &mut Chain<'a>, budget: &mut usize) -> bool {
         let (addresses, hosts) = self.targets(found);
         if !addresses.is_empty() {
@@ -101,7 +103,7 @@ impl<'a> Lookup<'a> {
         false
     }
 
-    /// The IP addresses and the host names that a name stands for.
+    /// Returns the IP addresses and the host names that a lookup result points to.
     fn targets(&self, found: &NameMatch<'a>) -> (Vec<IpAddr>, Vec<&'a str>) {
         match *found {
             NameMatch::Unknown | NameMatch::Empty => (Vec::new(), Vec::new()),

@@ -1,4 +1,4 @@
-//! From what a name means to the records of a reply. Pure.
+//! Builds DNS replies for the discovery domain from the discovery state. It performs no I/O.
 
 use super::records::Lookup;
 use crate::dns::{
@@ -8,38 +8,36 @@ use crate::dns::{
 use discovery::{Instance, NameMatch, Node, State, Status, address_name, lookup_name, reverse_lookup};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
-/// What names end in.
+/// The DNS zone of service discovery: its domain and datacenter.
 pub struct Zone {
-    /// In lower case, without dots at its ends.
+    /// The domain in lower case, without leading or trailing dots.
     domain: String,
     datacenter: String,
 }
 
-/// What a question is about, if it is about something of ours.
+/// The subject of a query that this zone is authoritative for.
 pub enum Subject {
-    /// A name, in lower case, without the domain.
+    /// A name in lower case, without the domain.
     Name(String),
-    /// Whose an address is that somebody registered.
+    /// A reverse lookup of the address of a known node or service.
     Address(IpAddr),
 }
 
-/// A question, and how it came.
+/// A query for this zone, with its transport and subject.
 pub struct ZoneQuery<'a> {
-    /// The question.
     pub question: &'a Question<'a>,
-    /// How it came.
+    /// Whether the query arrived over UDP or TCP.
     pub transport: Transport,
-    /// What it is about.
+    /// The name or address that the query is about.
     pub subject: Subject,
 }
 
 impl Zone {
-    /// A zone of this domain.
     pub fn new(domain: &str, datacenter: &str) -> Self {
         Self { domain: domain.trim_matches('.').to_ascii_lowercase(), datacenter: datacenter.to_ascii_lowercase() }
     }
 
-    /// What a question is about here. None: it is not ours to answer.
+    /// Returns the subject of a query, or `None` if this zone is not authoritative for it.
     pub fn subject(&self, state: &State, question: &Question<'_>) -> Option<Subject> {
         let rest = question.name.strip_suffix(&self.domain);
         if let Some(below) = rest.and_then(|rest| if rest.is_empty() { Some("") } else { rest.strip_suffix('.') }) {
@@ -50,7 +48,7 @@ impl Zone {
         (whole && state.address_owner(&net.addr().to_string()).is_some()).then(|| Subject::Address(net.addr()))
     }
 
-    /// The reply as bytes. The turn says with which instance it begins.
+    /// Builds the encoded reply to a query. `turn` is the round-robin offset of the first instance.
     pub fn reply(&self, state: &State, query: &ZoneQuery<'_>, rotation: usize) -> Vec<u8> {
         let mut reply = match Reply::start(query.question, query.transport) {
             Ok(reply) => reply,
@@ -92,7 +90,7 @@ impl Zone {
         }
     }
 
-    /// Each service's port and host, and then the hosts' addresses, so that nobody has to ask for them.
+    /// Adds an SRV record for each instance, followed by the addresses of their hosts, so that the client needs no further query.
     fn add_services<'a>(
         &self,
         reply: &mut Reply,
@@ -114,7 +112,7 @@ impl Zone {
         }
     }
 
-    /// A name that leads to an instance's address.
+    /// Returns a host name that resolves to the instance's address, for use as an SRV target.
     fn host(&self, instance: &Instance) -> String {
         let within = |name: &str| format!("{name}.{}.{}", self.datacenter, self.domain);
         match instance.ip {

@@ -1,4 +1,4 @@
-//! Requests to an agent of Consul.
+//! A minimal HTTP client for an external Consul agent.
 
 use super::credentials::Tls;
 use http::HeaderValue;
@@ -13,33 +13,33 @@ use tokio::{
     time::timeout,
 };
 
-/// How long one request may take.
+/// The timeout for one request, including the connection.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most bytes of an answer.
+/// The maximum size of a response body in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// Status and body.
+/// The HTTP status and body of a response, or the error that prevented it.
 type ResponseResult = Result<(u16, Bytes), Box<dyn std::error::Error + Send + Sync>>;
 
-/// An agent.
+/// A client for one external Consul agent.
 pub struct ConsulClient<'a> {
-    /// Host and port.
+    /// The agent's host and port.
     pub address: &'a str,
-    /// The ACL token.
+    /// The ACL token to send with each request.
     pub token: Option<HeaderValue>,
-    /// None: plain HTTP.
+    /// The TLS settings, or `None` for plain HTTP.
     pub tls: Option<Tls>,
 }
 
 impl ConsulClient<'_> {
-    /// What is there.
+    /// Sends a `GET` request and parses the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
         let answer = self.request("GET", path, Bytes::new()).await?;
         serde_json::from_slice(&answer)
             .map_err(|error| format!("{} does not answer /{path} as Consul does: {error}", self.address))
     }
 
-    /// Changes something.
+    /// Sends a `PUT` request with a JSON body, and discards the response.
     pub async fn put(&self, path: &str, body: &impl Serialize) -> Result<(), String> {
         let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
         self.request("PUT", path, body.into()).await.map(drop)
@@ -78,7 +78,7 @@ impl ConsulClient<'_> {
             let status = response.status().as_u16();
             Ok((status, Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await?.to_bytes()))
         };
-        // The connection ends when the answer was read, for nobody can ask more.
+        // The connection closes once the response has been read, because the only sender is dropped.
         futures_util::future::join(answer, connection).await.0
     }
 }

@@ -1,16 +1,17 @@
-//! The same services in both places' words. Pure.
+//! Converts services between Roost's discovery state and an external Consul's format, so that they can be compared. It performs
+//! no I/O.
 
 use discovery::{Labels, Node, Origin, Service, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
-/// Our services are marked so there, and theirs here.
+/// The metadata key that marks exported services in the external Consul. `IMPORTED_KEY` marks imported services here.
 const EXPORTED_KEY: &str = "roost";
 const IMPORTED_KEY: &str = "from-consul";
-/// Names of their nodes begin so here: a server of ours may have the same.
+/// The prefix for the names of imported nodes, which keeps them from colliding with the cluster's servers.
 const NODE_PREFIX: &str = "consul-";
 
-/// A service as Consul shows it, as far as it is compared.
+/// A service in Consul's JSON format, with only the fields that are compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Offer {
@@ -25,12 +26,12 @@ pub struct Offer {
     meta: Labels,
 }
 
-/// Consul writes `null` for what is empty.
+/// Deserialises `null` as the default value, because Consul writes `null` for empty lists and maps.
 fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(value: D) -> Result<T, D::Error> {
     Option::deserialize(value).map(Option::unwrap_or_default)
 }
 
-/// What an agent is told.
+/// The request body that registers a service with a Consul agent.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceRegistration<'a> {
@@ -44,7 +45,8 @@ pub struct ServiceRegistration<'a> {
     check: TtlCheck,
 }
 
-/// Consul removes a service by itself when no endpoint has spoken of it for so long: the last one may be gone for good.
+/// The TTL check of an exported service. It makes Consul remove the service when no endpoint renews it, in case the last endpoint
+/// is gone for good.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct TtlCheck {
@@ -57,12 +59,12 @@ struct TtlCheck {
 const TTL_CHECK: TtlCheck = TtlCheck { ttl: "30s", status: "passing", deregister_critical_service_after: "1m" };
 
 impl Offer {
-    /// Whether the cluster with this mark has registered it.
+    /// Whether the cluster with the id `mark` exported this service.
     pub fn is_exported_by(&self, mark: &str) -> bool {
         self.meta.get(EXPORTED_KEY).is_some_and(|own| own == mark)
     }
 
-    /// The same as an agent is told.
+    /// Builds the request body that registers this service under `id`.
     pub fn registration<'a>(&'a self, id: &'a str) -> ServiceRegistration<'a> {
         ServiceRegistration {
             id,
@@ -81,7 +83,7 @@ impl Offer {
     }
 }
 
-/// Services of the cluster's containers that are well, by the id that they have there.
+/// Returns the healthy services of the cluster's containers, keyed by the id under which they are exported.
 pub fn exported(state: &State, mark: &str) -> BTreeMap<String, Offer> {
     let serving = state.groups().flat_map(|(_, group)| group.healthy());
     let own = serving.filter(|one| one.service.origin == Origin::Cluster);
@@ -94,12 +96,12 @@ pub fn exported(state: &State, mark: &str) -> BTreeMap<String, Offer> {
     .collect()
 }
 
-/// What one of their nodes is called here.
+/// Returns the local name of a node of the external Consul.
 pub fn imported_node_name(name: &str) -> String {
     format!("{NODE_PREFIX}{name}")
 }
 
-/// Services that came from there, by node and id.
+/// Returns the services that were imported from the external Consul, keyed by node and id.
 pub fn imported(state: &State) -> BTreeMap<(String, String), Offer> {
     let theirs = state.services.iter().filter(|(_, row)| row.meta.contains_key(IMPORTED_KEY));
     theirs
@@ -111,7 +113,7 @@ pub fn imported(state: &State) -> BTreeMap<(String, String), Offer> {
         .collect()
 }
 
-/// One of theirs as it is registered here.
+/// Converts a service of the external Consul into the node and service to register locally.
 pub fn to_local_entries(node: &str, offer: &Offer) -> (Node, Service) {
     let Offer { id, service: name, address, port, tags, meta } = offer.clone();
     let mut meta = meta;

@@ -1,4 +1,5 @@
-//! The ACL token and TLS for an agent of Consul. The files are read for each exchange, so a changed secret needs no restart.
+//! The ACL token and TLS settings for an external Consul agent. The files are read for each synchronisation, so a changed secret
+//! needs no restart.
 
 use http::HeaderValue;
 use rustls::{
@@ -12,33 +13,33 @@ use std::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Where the credentials are.
+/// The paths of the credentials for an external Consul agent, and its TLS server name.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     /// A file with the ACL token.
     pub token: Option<PathBuf>,
-    /// A file with the certificates that are trusted. Without it, the agent is asked by plain HTTP.
+    /// A file with the trusted CA certificates. Without it, the agent is contacted over plain HTTP.
     pub authority: Option<PathBuf>,
-    /// The name in the agent's certificate, if that is not its host.
+    /// The name in the agent's certificate, if it differs from the agent's host.
     pub server_name: Option<String>,
     /// A file with a client certificate and its key.
     pub client: Option<PathBuf>,
 }
 
-/// How to connect, and the name that the agent has to prove.
+/// A TLS connector, and the server name that the agent's certificate must match.
 pub type Tls = (TlsConnector, ServerName<'static>);
 
 impl Access {
-    /// The value of `X-Consul-Token`.
+    /// Reads the ACL token, as the value for the `X-Consul-Token` header.
     pub(super) fn token(&self) -> Result<Option<HeaderValue>, String> {
         let Some(file) = &self.token else { return Ok(None) };
         let text = std::fs::read(file).map_err(|error| format!("the ACL token cannot be read: {error}"))?;
-        // Without a token Consul answers with empty lists, which would withdraw all its services here.
+        // Reject an empty token. Without a token Consul returns empty lists, which would deregister all imported services.
         let token = HeaderValue::from_bytes(text.trim_ascii()).ok().filter(|token| !token.is_empty());
         token.map(Some).ok_or_else(|| "the secret of the ACL token has to be one line of text".to_owned())
     }
 
-    /// TLS to the agent at this host and port.
+    /// Builds the TLS settings for the agent at this host and port. Returns `None` for plain HTTP.
     pub(super) fn tls(&self, agent: &str) -> Result<Option<Tls>, String> {
         let Some(authority) = &self.authority else { return Ok(None) };
         let host = agent.rsplit_once(':').map_or(agent, |(host, _)| host).trim_matches(['[', ']']);

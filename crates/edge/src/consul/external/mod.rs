@@ -1,7 +1,8 @@
-//! A Consul that people have already: it is told which services of the cluster's containers are well, and its own are known here.
+//! Synchronises services with an external Consul. The healthy services of the cluster's containers are registered there, and its
+//! healthy services are imported here.
 //!
-//! Both ways are a comparison of what is wanted with what is there, again and again, so that it does not matter who was away meanwhile.
-//! Several endpoints may do the same: they want the same.
+//! Both directions repeatedly reconcile the desired services with the existing ones, so an outage on either side needs no special
+//! handling. Several endpoints can do this at once, because they all compute the same result.
 
 mod client;
 mod convert;
@@ -23,26 +24,26 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Its services are looked at this often; ours are told as soon as they change.
+/// The interval at which the external Consul's services are polled. Local changes are exported immediately.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// First and longest pause before an agent that does not answer is asked again.
+/// The initial and the maximum delay before retrying a failed synchronisation.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
-/// Consul hears this often that our services are still there: three times before it would take them for lost.
+/// The interval at which the TTL checks of exported services are renewed. It is a third of their TTL.
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Where it is, and as whom we are known there.
+/// The connection settings of an external Consul, and this cluster's identity there.
 #[derive(Clone, Debug)]
 pub struct ExternalConsul {
-    /// Host and port of one of its agents.
+    /// The host and port of one of its Consul agents.
     pub agent: String,
-    /// What tells our services from those of others: no other cluster has it.
+    /// The unique id of this cluster, which distinguishes its exported services from all others.
     pub cluster_id: String,
-    /// Its ACL token and TLS.
+    /// The ACL token and TLS settings for connecting to the agent.
     pub access: Access,
 }
 
-/// Keeps both equal until the scope ends.
+/// Starts the task that synchronises services until `scope` ends. Does nothing if no external Consul is configured.
 pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
     let Some(outside) = endpoint.options.external.clone() else { return };
     let endpoint = Arc::clone(endpoint);
@@ -73,9 +74,9 @@ pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
     });
 }
 
-/// Makes both know the same once. `renew`: says also of what has not changed that it is still there.
+/// Runs one synchronisation in both directions. With `renew`, it also renews the TTL checks of all exported services.
 async fn synchronise(endpoint: &Endpoint, outside: &ExternalConsul, renew: bool) -> Result<(), String> {
-    // Before the manager was heard, nothing is known, and would be withdrawn there.
+    // Wait for the first state from the manager. An empty replica would deregister all exported services.
     let state = endpoint.replica.current();
     if state.index() == 0 {
         return Ok(());
@@ -106,7 +107,7 @@ async fn submit(endpoint: &Endpoint, command: Command) -> Result<(), String> {
     endpoint.writer.submit(command).await.map(drop).map_err(|error| error.message)
 }
 
-/// Registers what is offered here and withdraws what is no more.
+/// Registers new and changed services with the external Consul, and deregisters those that are no longer offered.
 async fn export_services(agent: &ConsulClient<'_>, wanted: &BTreeMap<String, Offer>, mark: &str) -> Result<(), String> {
     let there: BTreeMap<String, Offer> = agent.get("v1/agent/services").await?;
     let ours: BTreeMap<String, Offer> = there.into_iter().filter(|(_, offer)| offer.is_exported_by(mark)).collect();
@@ -119,7 +120,7 @@ async fn export_services(agent: &ConsulClient<'_>, wanted: &BTreeMap<String, Off
     Ok(())
 }
 
-/// An instance as it stands in an answer about health.
+/// One instance in Consul's response to `/v1/health/service`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HealthEntry {
@@ -134,11 +135,11 @@ struct HealthNode {
     address: String,
 }
 
-/// What is well there and not ours, by node and id.
+/// Fetches the external Consul's healthy services that this cluster did not export, keyed by node and id.
 async fn fetch_external_services(agent: &ConsulClient<'_>, mark: &str) -> Result<BTreeMap<(String, String), Offer>, String> {
     let names: BTreeMap<String, BTreeSet<String>> = agent.get("v1/catalog/services").await?;
     let mut found = BTreeMap::new();
-    // Its servers register themselves, for each other.
+    // Skip the `consul` service, under which Consul's own servers register themselves.
     for name in names.keys().filter(|name| *name != "consul") {
         let instances: Vec<HealthEntry> = agent.get(&format!("v1/health/service/{}?passing=true", segment(name))).await?;
         for HealthEntry { node, mut service } in instances.into_iter().filter(|one| !one.service.is_exported_by(mark)) {

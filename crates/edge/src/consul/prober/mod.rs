@@ -1,4 +1,5 @@
-//! Checks that an endpoint makes itself: of services that nobody runs a check beside. Only news is reported.
+//! Runs the TCP, HTTP and gRPC checks of registered services, for which no agent runs checks. Only status changes are reported to
+//! the manager.
 
 pub mod request;
 
@@ -15,23 +16,23 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// Time between two looks at what is due.
+/// The interval at which the prober searches for checks that are due.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Shortest interval of a check, in milliseconds.
+/// The minimum interval between two probes of a check, in milliseconds.
 const INTERVAL_MIN: u64 = 100;
 
-/// What is remembered of a check.
+/// The prober's state for one check.
 struct CheckState {
     check: Check,
     due: Instant,
-    /// Results in a row, good ones above 0.
+    /// The number of consecutive equal results: positive for successes, negative for failures.
     streak: i64,
 }
 
-/// The checks that are made here.
+/// The checks that this endpoint probes.
 #[derive(Default)]
 struct Schedule {
-    /// With which index they were looked through.
+    /// The index of the checks table when this schedule was last updated.
     seen: u64,
     checks: HashMap<String, CheckState>,
 }
@@ -39,7 +40,7 @@ struct Schedule {
 type SharedSchedule = Arc<Mutex<Schedule>>;
 
 impl Schedule {
-    /// Takes in which checks there are. One that asks for the same as before goes on as it was.
+    /// Updates the schedule from the state's checks. A check whose probe is unchanged keeps its due time and its streak.
     fn update(&mut self, state: &State, now: Instant) {
         let mut before = std::mem::take(&mut self.checks);
         for (key, row) in state.checks.iter().filter(|(_, row)| row.probe.is_some()) {
@@ -51,7 +52,7 @@ impl Schedule {
     }
 }
 
-/// Makes checks until the scope ends.
+/// Starts the task that runs checks until `scope` ends.
 pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
     let (endpoint, own) = (Arc::clone(endpoint), scope.clone());
     scope.component("checks", async move {
@@ -66,7 +67,7 @@ pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
     });
 }
 
-/// Checks whose time has come. They are due again an interval from now.
+/// Returns the checks that are due, and schedules each one again after its interval.
 fn take_due_checks(endpoint: &Endpoint, memory: &SharedSchedule) -> Vec<Check> {
     let (state, now) = (endpoint.replica.current(), base::env::timer());
     let mut memory = memory.lock().ignore_poison();
@@ -81,7 +82,7 @@ fn take_due_checks(endpoint: &Endpoint, memory: &SharedSchedule) -> Vec<Check> {
     .collect()
 }
 
-/// Makes a check, and reports what it comes to if that is news.
+/// Runs a check's probe once, and reports the result to the manager if it changes the check's status.
 async fn run_check(endpoint: &Endpoint, memory: &SharedSchedule, check: Check) {
     let Some(probe) = &check.probe else { return };
     let time_limit = Duration::from_millis(check.timeout.max(1));
@@ -98,7 +99,7 @@ async fn run_check(endpoint: &Endpoint, memory: &SharedSchedule, check: Check) {
         return;
     };
     let Some(status) = count_result(memory, &check, status) else { return };
-    // A new check is critical without an output, so its first failure is reported for the sake of the reason.
+    // A new check is already critical but has no output, so its first failure is reported to record the reason.
     if known.status == status && !known.output.is_empty() {
         return;
     }
@@ -108,7 +109,8 @@ async fn run_check(endpoint: &Endpoint, memory: &SharedSchedule, check: Check) {
     }
 }
 
-/// Counts a result, and returns the status that the check has from now on. None: too few results in a row agree.
+/// Records a probe result, and returns the check's new status. Returns `None` if too few consecutive results agree to reach a
+/// threshold.
 fn count_result(memory: &SharedSchedule, check: &Check, status: Status) -> Option<Status> {
     let mut memory = memory.lock().ignore_poison();
     let tried = memory.checks.get_mut(&format!("{}/{}", check.node, check.id))?;

@@ -1,4 +1,4 @@
-//! HTTP, HTTPS and gRPC checks, with Consul's rules for redirects and status codes.
+//! Runs HTTP, HTTPS and gRPC checks, with Consul's rules for redirects and status codes.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use discovery::{Request, Status};
@@ -9,14 +9,14 @@ use healthcheck::{
 };
 use http::{Uri, header::LOCATION};
 
-/// Requests in one check, which limits redirects as Go's client does.
+/// The maximum number of requests in one check. It limits redirects in the same way as Go's HTTP client.
 const REQUESTS_MAX: usize = 10;
-/// Bytes of a response body that are shown in the check's output.
+/// The number of bytes of a response body that are included in the check's output.
 const MAX_BODY_OUTPUT: usize = 200;
 /// Headers that are not sent after a redirect to another host.
 const HOST_HEADERS: [&str; 3] = ["authorization", "cookie", "host"];
 
-/// Runs the check once. The error is the output of a critical check.
+/// Runs an HTTP or gRPC check once, and returns its status and output. An error is the output of a critical check.
 pub async fn run(request: &Request) -> Result<(Status, String), String> {
     let Some(service) = &request.grpc else { return check_http(request).await };
     let url = parse(&request.url)?;
@@ -26,7 +26,7 @@ pub async fn run(request: &Request) -> Result<(Status, String), String> {
     Ok((Status::Passing, format!("gRPC check {authority}: success")))
 }
 
-/// Any status of 2xx passes, and 429 is a warning.
+/// Runs an HTTP check. Any 2xx status passes, 429 is a warning, and everything else is critical.
 async fn check_http(request: &Request) -> Result<(Status, String), String> {
     let label = format!("HTTP {} {}", method(request), request.url);
     let response = follow_redirects(request.clone()).await.map_err(|why| format!("{label}: {why}"))?;
@@ -56,7 +56,7 @@ async fn follow_redirects(mut request: Request) -> Result<Response, String> {
     Err(format!("stopped after {REQUESTS_MAX} redirects"))
 }
 
-/// The URL that a `Location` header names.
+/// Resolves the value of a `Location` header against the URL of the request.
 fn resolve(base: &Uri, location: &str) -> String {
     let scheme = base.scheme_str().unwrap_or("http");
     let root = format!("{scheme}://{}", base.authority().map_or("", |authority| authority.as_str()));
@@ -69,7 +69,7 @@ fn resolve(base: &Uri, location: &str) -> String {
     }
 }
 
-/// Parses the URL of a check. One without a scheme means HTTP.
+/// Parses the URL of a check. A URL without a scheme means HTTP.
 pub fn parse(url: &str) -> Result<Uri, String> {
     let whole = if url.starts_with('/') || url.contains("://") { url.to_owned() } else { format!("http://{url}") };
     let parsed = whole.replace(' ', "%20").parse::<Uri>().ok();
@@ -115,7 +115,7 @@ fn build(url: &Uri, request: &Request) -> Result<client::Request, String> {
     client::request(Line { method: method(request), target: &target }, &defaults, &request.headers, &request.body)
 }
 
-/// Says why a request can never be sent.
+/// Checks that the request's URL, method and headers are valid, and returns the reason if not.
 pub fn validate(request: &Request) -> Result<(), String> {
     build(&parse(&request.url)?, request).map(drop)
 }

@@ -1,8 +1,8 @@
-//! Archives that are damaged, hostile or too large for the disk.
+//! Tests the import of archives that are damaged, malicious or too large for the disk.
 
 use super::*;
 
-/// A tar entry whose name and link are written as they stand, which no careful library does.
+/// Builds an archive with one entry whose name and link target are written verbatim, bypassing the tar library's path checks.
 fn raw_entry(kind: tar::EntryType, (name, link): (&str, &str), content: &[u8]) -> Vec<u8> {
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(kind);
@@ -17,7 +17,7 @@ fn raw_entry(kind: tar::EntryType, (name, link): (&str, &str), content: &[u8]) -
     builder.into_inner().unwrap()
 }
 
-/// Two archives as one: the end of the first left out.
+/// Concatenates two archives, dropping the end marker of the first.
 fn concat_archives(first: Vec<u8>, second: &[u8]) -> Vec<u8> {
     let mut all = first;
     all.truncate(all.len() - 1024);
@@ -62,7 +62,7 @@ fn truncated_and_path_traversing_archives_are_rejected() {
     assert_eq!(state(&lab), before);
 }
 
-/// Every file below a folder.
+/// Lists all files and directories below a directory, sorted.
 fn walk(folder: &std::path::Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut all: Vec<_> = entries
@@ -86,10 +86,10 @@ fn a_full_disk() {
         lab.exec_on(server, &["/bin/sh", "-c", &script]).run().assert_code(0);
     };
     let used = |server: &str| lab.exec_on(server, &["du", "-sk", images]).run().assert_code(0).stdout;
-    // What cannot be compressed, so that an archive of two megabytes needs two.
+    // Use incompressible data, so that a 2 MB archive needs 2 MB on disk.
     let noise: Vec<u8> = std::iter::repeat_with(base::env::random_bytes::<32>).take(64 * 1024).flatten().collect();
     let archive = write_file(&lab, "big.tar", &RootFs::tiny().file("noise", &noise).bytes());
-    // Taking it in on a full server, and fetching it from another onto one.
+    // Test both importing the image on a full server and fetching it onto that server from another one.
     mount("s2");
     let before = (state(&lab), used("s2"));
     let out = lab.fails(&["image", "import", &archive, "--name", "big", "--server", "s2"], 1);
@@ -99,7 +99,7 @@ fn a_full_disk() {
     let out = lab.fails(&["run", "-d", "--timeout", "20s", "s2:c1", "big", "--", "/bin/sleep", "600"], 6);
     assert!(out.stderr.contains("\n  so far: ") && out.stderr.contains("no space left"), "{out}");
     lab.ok(&["rm", "-f", "c1"]);
-    // With room again it works. A copy that is under way holds the full one for a moment.
+    // The image works once there is free space. An image copy in progress may keep the tmpfs busy for a moment.
     eventually(TIMEOUT, "nobody uses the full one", || lab.exec_on("s2", &["umount", images]).run().code == 0);
     lab.ok(&["run", "-d", "s2:c2", "big", "--", "/bin/sleep", "600"]);
 }

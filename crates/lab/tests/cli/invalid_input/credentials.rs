@@ -1,4 +1,4 @@
-//! Callers with a wrong token, a wrong certificate or none.
+//! Tests clients with an invalid token, an invalid certificate or no credentials.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn tokens_that_are_wrong_used_up_expired_or_damaged() {
     ");
     assert_snapshot!(rejected(&lab, "token create --uses 0", 2), @"error: a token for 0 servers cannot be made: use 1 to 10000");
     assert_eq!(servers(), 1);
-    // A server that was refused is none: nothing of it runs, and its own commands say so.
+    // A machine whose join was rejected is not a server: no agent runs there, and its commands report that.
     assert!(lab.roost_process("s2", "agent").is_none());
     let ls = lab.command_on("s2", &["ls"]).env("ROOST_SOCKET", api::path::SOCKET);
     assert_snapshot!(ls.run().assert_code(8).stderr, @r"
@@ -52,7 +52,7 @@ fn tokens_that_are_wrong_used_up_expired_or_damaged() {
     ");
 }
 
-/// An identity of s2 from the cluster's own authority that ended the moment it was made.
+/// Issues an identity for s2 from the cluster's certificate authority that expires immediately.
 fn expired_identity(lab: &Lab) -> wire::identity::Identity {
     let own = wire::identity::Identity::load(&lab.server_dir("s1").join("lib/authority")).unwrap();
     let authority = wire::authority::Authority::from_pem(&own.certificate, &own.key).unwrap();
@@ -60,7 +60,7 @@ fn expired_identity(lab: &Lab) -> wire::identity::Identity {
     authority.issue(&subject, Duration::ZERO, &[]).unwrap()
 }
 
-/// What the manager answers to somebody elsewhere who has this identity.
+/// Lists the containers through the manager's remote API, with this identity as the client certificate.
 fn request_manager(lab: &Lab, own: &wire::identity::Identity) -> lab::Output {
     request_url(lab, own, "https://10.200.0.1:7443/v1/containers")
 }
@@ -92,9 +92,9 @@ fn the_certificate_of_a_removed_server_is_rejected() {
 fn an_expired_certificate_cannot_act() {
     let lab = Lab::with_tiny(2);
     let old = expired_identity(&lab);
-    // Certificates count in whole seconds.
+    // Certificate validity is measured in whole seconds, so expiry may take a moment.
     eventually(TIMEOUT, "it is refused", || request_manager(&lab, &old).stderr.contains("certificate expired"));
-    // The same on the server itself, whose agent has nothing else any more.
+    // Repeat on the server itself, with the expired certificate as its agent's only identity.
     old.save(&lab.server_dir("s2").join("lib/identity")).unwrap();
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);
@@ -111,7 +111,7 @@ fn an_expired_certificate_cannot_act() {
     });
 }
 
-/// What `curl` gets from outside, with the status in front.
+/// Runs `curl` from outside the cluster. The HTTP status is the last line of the output.
 fn external_curl(lab: &Lab, words: &[&str]) -> lab::Output {
     let curl = ["curl", "-sS", "--insecure", "--max-time", "15", "-w", "\n%{http_code}"];
     lab.exec_on(OUTSIDE, &[&curl[..], words].concat()).run()
@@ -144,7 +144,7 @@ fn without_credentials() {
     assert_eq!(state(&lab), before);
 }
 
-/// Kibibytes of memory a process has.
+/// Returns the resident memory of a process in KiB.
 fn resident_kib(pid: i32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();

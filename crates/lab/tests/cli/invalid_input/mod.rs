@@ -1,4 +1,4 @@
-//! Wrong input: one clear sentence each, the right exit code, and nothing changed.
+//! Tests that invalid input gives one clear error message and the right exit code, and changes nothing.
 
 mod archives;
 mod credentials;
@@ -13,12 +13,12 @@ use insta::assert_snapshot;
 use lab::{Lab, OUTSIDE, RootFs, eventually};
 use std::{io::Write, path::PathBuf, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// What is refused is refused at once, not when something timed out.
+/// The time within which a command must be rejected. It must fail immediately, not after a timeout.
 const REJECT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Everything a refused command could have changed.
+/// The cluster state that a rejected command must leave unchanged.
 #[derive(Debug, PartialEq)]
 struct State {
     containers: Vec<ContainerView>,
@@ -36,7 +36,7 @@ fn state(lab: &Lab) -> State {
     }
 }
 
-/// What a command says that must be refused with this exit code, having changed nothing.
+/// Runs a command, asserts that it quickly fails with `code` and changes nothing, and returns its error output.
 #[track_caller]
 fn rejected(lab: &Lab, line: &str, code: i32) -> String {
     let words: Vec<&str> = line.split(' ').collect();
@@ -48,12 +48,12 @@ fn rejected(lab: &Lab, line: &str, code: i32) -> String {
     without_figures(without_progress(&out.stderr))
 }
 
-/// Without what is said while an answer is long in coming.
+/// Removes the progress lines that are printed while a registry is slow to respond.
 fn without_progress(text: &str) -> String {
     text.split_inclusive('\n').filter(|line| !line.starts_with("asking registry ")).collect()
 }
 
-/// What is free differs from machine to machine.
+/// Masks the amount of free resources, which differs between machines.
 fn without_figures(text: String) -> String {
     match text.split_once("largest free: ").and_then(|(head, rest)| Some((head, rest.split_once(" on ")?.1))) {
         Some((head, tail)) => format!("{head}largest free: … on {tail}"),
@@ -61,7 +61,7 @@ fn without_figures(text: String) -> String {
     }
 }
 
-/// Two servers with the image `tiny` and a container `web` on s1 whose port is published as 8080.
+/// Starts two servers with the image `tiny`, and a container `web` on s1 that publishes port 8080.
 fn with_web() -> Lab {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "s1:web", "tiny", "-p", "8080:80", "--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"]);
@@ -100,7 +100,7 @@ fn containers() {
     assert_snapshot!(rejected(&lab, "rename web s2", 4), @"error: there is a server s2: choose another name");
     assert_snapshot!(rejected(&lab, "run --rm --restart always c1 tiny", 2), @"error: what is always started again never ends, and is never removed: leave out --rm or --restart always");
     assert_snapshot!(rejected(&lab, "run -d c1 tiny -v /srv:/data -v /tmp:/data/", 2), @"error: /data of container main is mounted twice: leave one out");
-    // Several names: each is tried, each no is said, and the first one decides.
+    // With several names, each one is tried and each error is printed. The first error sets the exit code.
     assert_snapshot!(rejected(&lab, "rm nobody web web/3", 3), @r"
     error: no container nobody
       see: roost ls
@@ -304,7 +304,8 @@ fn missing_images_and_bases() {
     ");
     assert_snapshot!(rejected(&lab, "image delete tiny", 4), @"error: image tiny:latest is used by container web");
     assert_snapshot!(rejected(&lab, "image import /nothing", 3), @"error: there is no /nothing on this machine");
-    // Without a name of a registry it is looked for in the well-known one, which is out of reach here: only the first line is ours.
+    // A name without a registry is looked up in the default registry, which is unreachable here. Only the first line of the error
+    // is predictable.
     let out = lab.fails(&["run", "-d", "c1", "nothing"], 3);
     assert_eq!(without_progress(&out.stderr).lines().next(), Some("error: no image nothing in this cluster"));
 }
@@ -375,7 +376,7 @@ fn a_server_that_is_down() {
       see: roost server list
     ");
     assert_snapshot!(rejected(&lab, "exec far -- /bin/true", 8), @"error: server s2 does not answer, and far is on it");
-    // What its server hears of later is not waited for in silence.
+    // A change that has to wait for the server is reported at once instead of blocking silently.
     let out = lab.fails(&["restart", "far"], 8);
     assert!(out.elapsed < REJECT_DEADLINE && out.stderr.contains("far changes as soon as it does"), "{out}");
     assert_snapshot!(rejected(&lab, "logs far", 8), @"error: server s2 does not answer, and far is on it");

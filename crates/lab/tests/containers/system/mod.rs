@@ -1,4 +1,4 @@
-//! System containers: a whole Debian with its own init, as users of LXC know it.
+//! Tests system containers, which run a full Debian with its own init, as in LXC.
 
 mod network;
 
@@ -7,18 +7,18 @@ use lab::{Lab, Process, RootFs, eventually};
 use nix::sys::signal::Signal;
 use std::{os::unix::fs::MetadataExt as _, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A base system from packages, the first time.
+/// The timeout for building a base system from packages when it is not cached.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(600);
-/// The first user and group that root inside may be outside.
+/// The first host user and group id that container ids are mapped to.
 const FIRST_MAPPED_ID: u32 = 100_000;
 
 fn exec(lab: &Lab, name: &str, command: &[&str]) -> lab::Output {
     lab.roost(&[&["exec", name, "--"], command].concat())
 }
 
-/// The init of the only system container on a server, as the machine numbers it.
+/// Returns the init process of the only system container on a server, with its host PID.
 fn init(lab: &Lab, server: &str) -> Process {
     let mut all = lab.processes(server);
     all.retain(|process| process.argv.first().is_some_and(|program| program.ends_with("/init")));
@@ -43,7 +43,7 @@ fn a_whole_debian_is_made_lives_and_shuts_down() {
     assert!(events.contains("copied to s1"), "its instances on other servers would wait for it: {events}");
     lab.ok(&["start", "c1"]);
     assert_eq!(exec(&lab, "c1", &["cat", "/proc/1/comm"]).assert_code(0).text(), "systemd");
-    // A start is done when the system is up: nobody has to wait and ask again.
+    // `start` returns only when the system has booted, so no polling is needed.
     assert_eq!(exec(&lab, "c1", &["systemctl", "is-system-running"]).assert_code(0).text(), "running");
     has_its_name_address_and_console(&lab);
     root_inside_is_not_root_outside(&lab);
@@ -124,7 +124,7 @@ fn keeps_its_address(lab: &Lab) {
     lab.ok(&["freeze", "c1"]);
     assert_eq!(lab.container("c1").state, InstanceState::Frozen);
     lab.ok(&["unfreeze", "c1"]);
-    // By its own hand: another init in the same container, with the same network.
+    // A reboot from inside starts a new init in the same container, with the same network.
     let first = init(lab, "s2");
     exec(lab, "c1", &["systemctl", "reboot"]);
     eventually(TIMEOUT, "another init", || !first.is_alive() && exec(lab, "c1", &["true"]).code == 0);
@@ -166,7 +166,7 @@ fn privileged_containers_and_rejected_lxc_options() {
     }
     let out = lab.roost(&["create", "c3", "debian/bookworm", "--dry-run"]).assert_code(2);
     assert!(out.stdout.contains("make image debian/bookworm from packages"), "{out}");
-    // Limits of an application container change as well.
+    // The limits of an application container can be changed too.
     lab.ok(&["run", "-d", "s2:app", "tiny", "--memory", "64M", "--", "/bin/sleep", "600"]);
     lab.ok(&["set", "app", "--memory", "none", "--pids", "5"]);
     let out = lab.roost(&["exec", "app", "--", "/bin/sh", "-c", "for i in 1 2 3 4 5 6 7 8; do /bin/sleep 9 & done; echo never"]);
@@ -174,7 +174,7 @@ fn privileged_containers_and_rejected_lxc_options() {
     a_small_init_shuts_down_and_keeps_its_files(&lab);
 }
 
-/// One of an image that says nothing of signals.
+/// Checks a system container whose image does not specify a stop signal.
 fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
     let table = "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n";
     lab.import("small", RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", table));
@@ -184,7 +184,7 @@ fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
     lab.ok(&["stop", "small"]);
     assert_eq!(lab.container("small").exit_code, Some(0), "it was not killed");
     assert!(lab.ok(&["logs", "small"]).stdout.contains("going down"));
-    // As itself, and as another with all its files.
+    // Check the host name files in both the original container and its clone.
     lab.ok(&["clone", "small", "twin"]);
     for name in ["small", "twin"] {
         lab.ok(&["start", name]);

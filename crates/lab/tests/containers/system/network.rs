@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 const FIREWALL: &str =
     "/usr/sbin/nft 'add table ip own; add chain ip own in { type filter hook input priority 0; policy drop; }'";
 
-/// A cluster of one server with the image `system`, which runs this machine's nft, ip and tcpdump from a mounted `/usr`.
+/// Starts one server with the image `system`, which runs the host's nft, ip and tcpdump from a mounted `/usr`.
 fn cluster() -> Lab {
     let lab = Lab::with_tiny(1);
     lab.import("system", RootFs::tiny().link("lib", "usr/lib").link("lib64", "usr/lib64"));
@@ -59,10 +59,10 @@ fn root_has_raw_sockets_and_a_firewall_but_forges_nothing() {
     let capture = "/usr/bin/timeout 20 /usr/bin/tcpdump -Z root -nlc 1 --immediate-mode -i eth0 icmp";
     let captured = sh(lab, &format!("/bin/ping -c 100 -i 0.2 {other} >/dev/null & {capture}; kill $!"));
     assert!(captured.contains("ICMP echo"), "{captured}");
-    // Commands get the rights of their user in the container, and no more.
+    // Commands get only the privileges of their user in the container.
     assert_eq!(sh(lab, "id -u; cat /proc/self/uid_map").split_whitespace().collect::<Vec<_>>(), ["0", "0", "100000", "65536"]);
     assert!(lab.ok(&words("exec --user 1000 box grep CapEff /proc/self/status")).stdout.contains("0000000000000000"));
-    // BusyBox's ping needs a raw socket. Another user gets that one, but none to capture with.
+    // BusyBox's ping needs a raw socket. A non-root user may open that one, but not a socket for capturing packets.
     lab.ok(&words(&format!("exec --user 1000 box /bin/ping -c 1 -W 5 {other}")));
     let out = lab.roost(&words("exec --user 1000 box /usr/bin/timeout 5 /usr/bin/tcpdump -i eth0"));
     assert!(out.stderr.contains("not permitted"), "{out}");

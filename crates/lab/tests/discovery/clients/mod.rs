@@ -1,4 +1,4 @@
-//! Programs that know Consul, as Debian has them, ask an endpoint of ours in its place: HAProxy, Nginx, Prometheus, a library for Python.
+//! Runs Debian's Consul clients against a Roost endpoint: HAProxy, Nginx, Prometheus and a Python library.
 
 use lab::{Background, Client, Lab, eventually};
 use serde_json::Value;
@@ -8,21 +8,21 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(50);
-/// Where services are found.
+/// The address of the discovery endpoint.
 const ENDPOINT: &str = "10.0.4.10";
-/// Requests after which a proxy has led to everybody, most of the time.
+/// The number of requests after which a proxy has usually reached every backend.
 const PROBE_REQUESTS: usize = 40;
-/// Whoever serves says where it is, to people and to Prometheus.
+/// A script that serves the container's address as its index page, and one metric for Prometheus.
 const SERVE: &str = r#"ip -4 -o addr | awk '$2 != "lo" { sub("/.*", "", $4); print $4 }' >/srv/index.html
 echo "served 1" >/srv/metrics; exec httpd -f -p 80 -h /srv"#;
 
-/// A program that runs on the server. What it said is shown if the test fails.
+/// A client program that runs on the server. Its output is printed if the test fails.
 struct Program {
     process: Background,
     name: &'static str,
-    /// Addresses that it has found, and that answer it.
+    /// Returns the addresses that the program has discovered and can reach.
     discovered: fn(&Lab) -> Option<BTreeSet<String>>,
 }
 
@@ -34,13 +34,13 @@ impl Drop for Program {
     }
 }
 
-/// A file that a program is given.
+/// A configuration file for a client program.
 struct ConfigFile {
     name: &'static str,
     text: &'static str,
 }
 
-/// A server with an endpoint.
+/// Starts one server with a discovery endpoint.
 fn cluster() -> Lab {
     let lab = Lab::with_tiny(1);
     lab.ok(&["setsubnet", "s1", "10.0.4.0/24"]);
@@ -48,7 +48,8 @@ fn cluster() -> Lab {
     lab
 }
 
-/// Starts a program with a file, in both of which `ENDPOINT` and `FILES` stand for where those are.
+/// Writes the configuration file and starts the program. `FILES` in the file and the arguments becomes the lab's directory, and
+/// `ENDPOINT` in the file becomes the endpoint's address.
 fn start(lab: &Lab, argv: &[&str], file: ConfigFile) -> Background {
     let files = lab.files().display().to_string();
     std::fs::write(lab.files().join(file.name), file.text.replace("ENDPOINT", ENDPOINT).replace("FILES", &files)).unwrap();
@@ -56,27 +57,27 @@ fn start(lab: &Lab, argv: &[&str], file: ConfigFile) -> Background {
     lab.exec_on("s1", &argv).start()
 }
 
-/// Who answers behind a proxy. None: a request failed.
+/// Returns the addresses of the backends that answer through the proxy on `port`, or `None` if a request failed.
 fn proxy_backends(lab: &Lab, port: u16) -> Option<BTreeSet<String>> {
     let to = SocketAddr::from(([127, 0, 0, 1], port));
     lab.netns("s1").run(|| (0..PROBE_REQUESTS).map(|_| Some(Client::get(to).ok()?.trim().to_owned())).collect())
 }
 
-/// It asks for SRV records, and so knows ports too.
+/// Starts HAProxy, which queries SRV records and so discovers ports too.
 fn haproxy(lab: &Lab) -> Program {
     let argv = ["/usr/sbin/haproxy", "-db", "-f", "FILES/haproxy.cfg"];
     let process = start(lab, &argv, ConfigFile { name: "haproxy.cfg", text: include_str!("haproxy.cfg") });
     Program { process, name: "HAProxy", discovered: |lab| proxy_backends(lab, 8081) }
 }
 
-/// As Debian has it, it asks for addresses only.
+/// Starts Nginx. Debian's version queries only address records.
 fn nginx(lab: &Lab) -> Program {
     let argv = ["/usr/sbin/nginx", "-e", "stderr", "-c", "FILES/nginx.conf"];
     let process = start(lab, &argv, ConfigFile { name: "nginx.conf", text: include_str!("nginx.conf") });
     Program { process, name: "Nginx", discovered: |lab| proxy_backends(lab, 8082) }
 }
 
-/// As Debian has it, it knows nothing of Consul's HTTP API, so it asks the machine's resolver for SRV records.
+/// Starts Prometheus. Debian's build lacks support for Consul's HTTP API, so it queries SRV records through the system resolver.
 fn prometheus(lab: &Lab) -> Program {
     std::fs::write(lab.files().join("resolv.conf"), format!("nameserver {ENDPOINT}\n")).unwrap();
     let resolver = "mount --bind FILES/resolv.conf /etc/resolv.conf && exec \"$0\" \"$@\"";
@@ -96,7 +97,7 @@ fn prometheus(lab: &Lab) -> Program {
     Program { process, name: "Prometheus", discovered: scraped_targets }
 }
 
-/// Which targets Prometheus has just read something from. Their names are addresses in hexadecimal digits.
+/// Returns the targets that Prometheus last scraped successfully. A target's name starts with its address in hexadecimal.
 fn scraped_targets(lab: &Lab) -> Option<BTreeSet<String>> {
     let url = "http://127.0.0.1:9090/api/v1/query?query=up%3D%3D1";
     let said = lab.exec_on("s1", &["curl", "-sS", "--max-time", "5", url]).run();
@@ -150,7 +151,7 @@ fn a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections(
 #[test]
 fn the_python_consul_library_works() {
     let lab = cluster();
-    // Python as Debian has it, whatever else is in the path.
+    // Use Debian's Python, whatever else is in `PATH`.
     let script = include_str!("client.py");
     let out = lab.exec_on("s1", &["/usr/bin/python3", "-", ENDPOINT]).stdin(script).run().assert_code(0);
     assert_eq!(out.text().split('\n').collect::<Vec<_>>(), ["services", "targets", "health", "keys", "locks", "farewell"]);

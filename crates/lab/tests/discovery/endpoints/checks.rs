@@ -4,7 +4,7 @@ use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};
 use serde_json::{Value, json};
 
-/// A check's name, with the status and a part of the output that it must reach.
+/// A check's name, with its expected status and a substring of its expected output.
 type Expected = (String, &'static str, &'static str);
 
 const UNTRUSTED: &str = "not trusted";

@@ -1,4 +1,4 @@
-//! Service discovery: an endpoint on a server, asked as a Consul agent is asked, over HTTP and DNS.
+//! Tests the discovery endpoint's Consul-compatible HTTP API and DNS server.
 
 mod checks;
 mod routes;
@@ -12,21 +12,22 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// How long one request may take, a wait for news included.
+/// The timeout for one request, including blocking queries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// What a check that is made every second finds is in every answer within two; on a loaded machine within this.
+/// The timeout for the result of a one-second check to appear in all responses. It normally takes two seconds; the rest is a
+/// margin for load.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An endpoint that runs on the first server, at an address of its own.
+/// A discovery endpoint that runs on s1, on its own address.
 struct Endpoint {
     process: Background,
     netns: Netns,
     address: String,
 }
 
-/// What came back.
+/// An HTTP response with its `X-Consul-Index`.
 struct Response {
     status: u16,
     index: u64,
@@ -84,7 +85,7 @@ impl Endpoint {
         answer
     }
 
-    /// What `dig` prints, asking this endpoint.
+    /// Queries this endpoint with `dig` and returns the output.
     fn dig(&self, lab: &Lab, words: &[&str]) -> String {
         let server = format!("@{}", self.address);
         lab.exec_on("s1", &[&["dig", server.as_str(), "+time=2", "+tries=2"], words].concat()).run().assert_code(0).stdout
@@ -106,7 +107,7 @@ fn a_registered_service_is_found_over_http_and_dns_and_outlives_endpoint_and_man
     endpoint.process.wait(TIMEOUT);
     let manager = lab.roost_process("s1", "manager").unwrap();
     manager.signal(Signal::SIGKILL);
-    // Reads go on while there is no manager, and writes when there is one again.
+    // Reads continue without a manager. Writes resume when it has restarted.
     assert_eq!(other.get("/v1/health/service/web?passing").as_array().unwrap().len(), 2);
     eventually(TIMEOUT, "a write after the manager's death", || {
         other.try_request("PUT", "/v1/agent/service/deregister/web1", "").is_some_and(|answer| answer.status == 200)
@@ -133,7 +134,7 @@ fn an_endpoint_keeps_answering_when_the_others_are_killed() {
     asked.stop().assert_none_lost(100);
 }
 
-/// Asks over DNS and HTTP in turn.
+/// Looks up the service `web`, alternating between DNS and HTTP by request number.
 fn finds_web(at: Ipv4Addr, number: u64) -> Result<Option<String>, String> {
     let found = match number % 2 {
         0 => Client::resolve(at, "web.consul").map(|all| all.len() == 1),
@@ -198,7 +199,7 @@ fn check_ttl_expiry(endpoint: &Endpoint) {
     eventually(TIMEOUT, "it is critical when nobody reports", || state() == "critical");
 }
 
-/// How long it takes until a service is found over DNS and HTTP, or over neither.
+/// Waits until both DNS and HTTP return the service (or both omit it), and returns how long that took.
 fn wait_for_visibility(endpoint: &Endpoint, service: &str, is_found: bool) -> Duration {
     let (began, at) = (base::env::instant(), endpoint.address.parse().unwrap());
     let (name, passing) = (format!("{service}.consul"), format!("/v1/health/service/{service}?passing"));
@@ -213,7 +214,7 @@ fn wait_for_visibility(endpoint: &Endpoint, service: &str, is_found: bool) -> Du
 fn a_failing_service_quickly_leaves_and_rejoins_all_answers() {
     let lab = Lab::with_tiny(1);
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
-    // One is checked by its server, the other by the endpoint.
+    // The service `inside` is checked by its server's agent, and `beside` by the endpoint.
     lab.ok(&["run", "-d", "--name", "c1", "tiny", "/bin/httpd", "-f", "-p", "80", "-h", "/srv"]);
     let page = |script: &str| lab.ok(&["exec", "c1", "/bin/sh", "-c", script]);
     page("echo well >/srv/index.html");

@@ -1,4 +1,4 @@
-//! What Traefik and Fabio read: routes in tags, and a list of checks that changes with every instance.
+//! Tests what Traefik and Fabio rely on: routing rules in tags, and a check list that changes whenever an instance does.
 
 use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};

@@ -1,5 +1,5 @@
-//! External account binding, renewal information and `Retry-After`, with the pebble of Debian 13. That of Debian 12 has no renewal
-//! information.
+//! Tests ACME external account binding, renewal information and `Retry-After`. It uses Debian 13's pebble, because Debian 12's
+//! has no renewal information.
 
 use super::Pebble;
 use crate::{TIMEOUT, balancers::external_address, cluster, curl, file, ok, start_backend, words};
@@ -7,10 +7,10 @@ use api::resource::frontend::https::CertificateView;
 use lab::{Background, Lab, OUTSIDE, TestCommand, eventually, unpack_debs};
 use std::fs;
 
-/// HMAC keys as the CA has them, in Base64url.
+/// The HMAC keys for external account binding, in the Base64url form that the CA is configured with.
 const FIRST_KEY: &str = "Zmlyc3Qta2V5LW9mLXRoaXJ0eS10d28tYnl0ZXMtb3ItbW9yZS4-_w";
 const SECOND_KEY: &str = "c2Vjb25kLWtleS1vZi10aGlydHktdHdvLWJ5dGVzLW9yLW1vcmUu";
-/// The first key as another CA would show it: in Base64 with padding.
+/// `FIRST_KEY` in standard Base64 with padding, as some CAs display it.
 const FIRST_KEY_PADDED: &str = "Zmlyc3Qta2V5LW9mLXRoaXJ0eS10d28tYnl0ZXMtb3ItbW9yZS4+/w==\n";
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;
@@ -42,7 +42,7 @@ impl Setup {
         Self { pebble, _helpers: [dns, proxy], directory, lab }
     }
 
-    /// `pubapp` for a host name, with a key identifier and its key on standard input.
+    /// Builds a `pubapp` command for `host`. `binding` holds the key identifier and the key, which is passed on standard input.
     fn publish(&self, host: &str, binding: Option<(&str, &str)>) -> TestCommand {
         let (directory, root) = (&self.directory, file(&self.lab, "pebble14000.crt"));
         let flags = binding.map(|(id, _)| format!("--acme-eab-kid {id} --acme-eab-key-file -")).unwrap_or_default();
@@ -58,7 +58,7 @@ impl Setup {
         self.pebble.verified_certificate(&self.lab, "s1", "a.example")
     }
 
-    /// The time in seconds and the status of each request whose path contains this text.
+    /// Returns the time in seconds and the status of each request to the CA whose path contains `path`.
     fn requests(&self, path: &str) -> Vec<(f64, u16)> {
         let log = fs::read_to_string(file(&self.lab, "proxy.log")).unwrap();
         let lines = log.lines().filter(|line| line.contains(path)).map(|line| line.split(' ').collect::<Vec<_>>());
@@ -129,7 +129,8 @@ fn a_revoked_certificate_is_renewed_early(setup: &Setup) {
     eventually(TIMEOUT, "the site has a new certificate", || setup.served_certificate() != first);
     let checks = setup.requests("/renewalInfo/");
     assert!(checks[1].0 - checks[0].0 > 9.9, "{checks:?}");
-    // This pebble cannot find one serial number in 256 as a replaced one: those that DER pads with a zero byte.
+    // This pebble version fails to recognise a replaced certificate if DER pads its serial number with a zero byte, which affects
+    // one in 256.
     let log = setup.pebble.process.stdout();
     assert!(log.contains("is a replacement of") || serial.as_str() >= "8", "{serial}\n{log}");
 }
@@ -156,7 +157,7 @@ fn a_rate_limit_postpones_the_order(setup: &Setup) {
 }
 
 fn the_key_is_neither_shown_nor_stored_in_plain_text(lab: &Lab) {
-    // The key's text, the API's Base64 of that text, and the decoded key.
+    // Three forms of the key to search for: its text, the API's Base64 of that text, and the decoded bytes.
     let forms = [&SECOND_KEY[..24], "YzJWamIyNWtMV3RsZVMx", "second-key-of-thirty"];
     let socket = lab.socket("s1").display().to_string();
     let record = curl(lab, &format!("--unix-socket {socket} http://roost/v1/webservers/nginx1"));

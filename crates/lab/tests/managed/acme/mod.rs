@@ -1,4 +1,4 @@
-//! Certificates from a real ACME server, pebble, which runs outside the cluster.
+//! Tests certificates from pebble, a real ACME server that runs outside the cluster.
 
 mod binding;
 
@@ -6,22 +6,22 @@ use crate::{TIMEOUT, balancers::external_address, certificate, cluster, curl, fi
 use lab::{Background, Lab, OUTSIDE, eventually};
 use std::collections::BTreeSet;
 
-/// A running pebble.
+/// A running pebble ACME server.
 struct Pebble {
     process: Background,
-    /// The flags that order from it.
+    /// The `roost` flags that order a certificate from this server.
     flags: String,
-    /// The file with the root of what it issues.
+    /// The path of the root certificate for the certificates that pebble issues.
     root: String,
 }
 
 impl Pebble {
-    /// Starts the machine's pebble, with certificates that last 45 s.
+    /// Starts the host's pebble, issuing certificates that are valid for 45 s.
     fn start(lab: &Lab, port: u16, dns: &str) -> Self {
         Self::start_with(lab, port, &format!("pebble -dnsserver {dns}"), serde_json::json!({"certificateValidityPeriod": 45}))
     }
 
-    /// Starts `command` with further settings.
+    /// Starts pebble with the given command line and extra configuration settings.
     fn start_with(lab: &Lab, port: u16, command: &str, mut settings: serde_json::Value) -> Self {
         let (address, name) = (external_address(lab), format!("pebble{port}"));
         let [own, key] = certificate(lab, &name, &format!("IP:{address}"));
@@ -40,7 +40,8 @@ impl Pebble {
         Self { process, flags: format!("--acme me@example.org --acme-url https://{address}:{port}/dir --acme-ca {own}"), root }
     }
 
-    /// The certificate that a server shows for a host name. openssl has verified its chain, and the site has answered.
+    /// Returns the certificate that a server presents for `host`, after checking that openssl verifies its chain and that the
+    /// site responds.
     #[track_caller]
     fn verified_certificate(&self, lab: &Lab, server: &str, host: &str) -> String {
         let (at, root) = (lab.address(server), &self.root);
@@ -66,7 +67,7 @@ fn certificates_are_issued_shared_and_renewed_without_downtime() {
     ["s1", "s2"].iter().for_each(|server| drop(ok(lab, &format!("addws {server}"))));
     ["nginx1", "nginx2"].iter().for_each(|name| drop(ok(lab, &format!("pubapp {name} a.example a.app:80 {}", by_http.flags))));
     let first = by_http.verified_certificate(lab, "s1", "a.example");
-    // The other web server has to answer the challenge of the renewal.
+    // Point the name at s2, so that the other web server must answer the renewal's challenge.
     point("a.example", "s2");
     let failed = lab
         .command(&words(&format!("addlb haproxy s3 -n lb -u b.example -b a.app:80 {}", by_http.flags)))
@@ -77,7 +78,7 @@ fn certificates_are_issued_shared_and_renewed_without_downtime() {
     point("b.example", "s3");
     ok(lab, &format!("setlb lb {}", by_http.flags.trim_start_matches('-')));
     by_http.verified_certificate(lab, "s3", "b.example");
-    // The challenge needs no password.
+    // The ACME challenge is exempt from the site's password protection.
     std::fs::write(file(lab, "users"), "a:{SAFE_MODE_MASK}b").unwrap();
     ok(lab, &format!("pubapp nginx1 d.example a.app:80 --auth {} {}", file(lab, "users"), by_http.flags));
     ok(lab, &format!("pubapp nginx1 *.c.example a.app:80 --acme-dns {}", by_dns.flags));

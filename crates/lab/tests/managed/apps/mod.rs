@@ -1,4 +1,4 @@
-//! The app store: what there is, getting an app with all that belongs to it, and having it again with its data.
+//! Tests the app store: browsing the catalogue, installing an app with its dependencies, and reinstalling it with its data.
 
 mod packaged;
 
@@ -14,12 +14,12 @@ use std::{
     time::Duration,
 };
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// An app from packages, the first time.
+/// The timeout for installing an app whose image must first be built from packages.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// A command on a machine that has these files in `/etc/roost/apps`, which nobody else sees.
+/// Builds a `roost` command that sees `files` in `/etc/roost/apps`. A private mount namespace hides them from other processes.
 fn command_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCommand {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let folder = folder.join(format!("machine-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
@@ -37,7 +37,7 @@ fn command_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCom
     TestCommand::new(command)
 }
 
-/// A command of Roost on a machine without a cluster.
+/// Runs a `roost` command without a cluster.
 fn run_offline(args: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.args(args);
@@ -71,7 +71,7 @@ fn the_catalogue_works_without_a_cluster() {
     }
 }
 
-/// A file of the catalogue for an image of busybox.
+/// A catalogue entry for a BusyBox test app that needs a Redis database.
 const NOTES: &str = r#"title = "Notes"
 summary = "Notes in a file, for tests"
 category = "Test"
@@ -106,7 +106,7 @@ optional = true
 http = "/"
 "#;
 
-/// Takes the place of the catalogue's own.
+/// A catalogue entry that overrides the built-in `redis` with a BusyBox stand-in.
 const FAKE_REDIS: &str = r#"title = "Redis"
 summary = "A store in a file, for tests"
 category = "Test"
@@ -143,7 +143,7 @@ fn an_invalid_custom_entry_is_rejected_with_its_line_number() {
     assert_eq!(out.stdout, "notes\n");
 }
 
-/// A cluster and a machine of its user with the two files above.
+/// A cluster whose client has the catalogue entries `NOTES` and `FAKE_REDIS`.
 struct Fixture {
     lab: Lab,
 }
@@ -168,12 +168,12 @@ impl Fixture {
         assert!(out.stderr.lines().any(|line| line.starts_with(&sentence)), "{message}: {out}");
     }
 
-    /// Volumes that are on a server.
+    /// Returns the names of the volumes on a server.
     fn volumes(&self, server: &str) -> BTreeSet<String> {
         volumes(&self.lab, server)
     }
 
-    /// A file of a volume, whichever server has it.
+    /// Reads a file from a volume, which must exist on exactly one server.
     fn read_file(&self, volume: &str, file: &str) -> String {
         let place = |server: &String| self.lab.server_dir(server).join("lib/agent/volumes").join(volume).join(file);
         let found: Vec<PathBuf> = self.lab.servers().iter().map(place).filter(|path| path.exists()).collect();
@@ -187,17 +187,17 @@ fn volumes(lab: &Lab, server: &str) -> BTreeSet<String> {
     found.map(|entry| entry.file_name().into_string().unwrap()).collect()
 }
 
-/// All containers but the web server that apps share.
+/// Returns all containers except the web server that apps share.
 fn app_containers(lab: &Lab) -> Vec<api::view::ContainerView> {
     lab.containers().into_iter().filter(|one| one.name != "nginx1").collect()
 }
 
-/// The server of a container.
+/// Returns the name of the server that a container is placed on.
 fn server_of(lab: &Lab, name: &str) -> String {
     lab.container(name).server.unwrap().to_string()
 }
 
-/// A page at a host name, asked from outside of a server's own DNS.
+/// Fetches a page from the external client, resolving `host` with the DNS server of the server `resolver`.
 fn fetch_page(lab: &Lab, resolver: &str, (host, path): (&str, &str)) -> Output {
     let address = lab.dig(resolver, host).first().copied().unwrap_or_else(|| panic!("{resolver} does not know {host}"));
     let resolve = format!("{host}:80:{address}");
@@ -240,7 +240,7 @@ fn an_app_is_installed_with_its_database_and_reinstalled_with_its_data() {
     assert_eq!(store.read_file("notes.data", "first"), "mine\n");
     assert_eq!(store.read_file("notes-db.data", "passwords"), format!("{password}\n{password}\n"));
 
-    // Only itself was removed: its database stays as it is.
+    // If only the app's own container was removed, reinstalling leaves its database container unchanged.
     let before = lab.container("notes-db").id;
     lab.ok(&["rm", "-f", "notes"]);
     store.command(&["get", "notes"]).run().assert_code(0);
@@ -270,11 +270,11 @@ fn check_installed_app(store: &Fixture) {
     let shown = lab.ok(&["apps", "got", "notes"]);
     assert!(!shown.stdout.contains("TOKEN"), "{shown}");
     assert!(lab.ok(&["apps", "got", "notes", "--secrets"]).stdout.contains("TOKEN"));
-    // A name that leads to a server is no container's.
+    // Only an app's own host name resolves, and it also works from inside a container.
     assert!(lab.dig("s1", "other.example").is_empty());
     let inside = lab.ok(&["run", "--rm", "test/tiny:1", "--", "/bin/wget", "-q", "-O", "-", "http://notes.example/"]);
     assert_eq!(inside.text(), "hello from notes");
-    // A second app shares the address, and takes its site along when it goes.
+    // A second app shares the web server's address, and deleting that app removes its site.
     store.command(&["get", "notes", "safe", "-u", "safe.example", "--https", "-s", "GREETING=safe"]).run().assert_code(0);
     let to = format!("::{}:", lab.dig("s1", "notes.example")[0]);
     assert_eq!(
@@ -286,7 +286,7 @@ fn check_installed_app(store: &Fixture) {
     assert_eq!(lab.ok(&["listapps", "nginx1", "-q"]).text(), "http://notes.example");
 }
 
-/// Nowhere but in the store, the container and its volumes.
+/// Asserts that the secrets appear in no event, `show` output, log or process argument.
 fn assert_secrets_not_leaked(lab: &Lab, secrets: &[&str]) {
     let mut seen = vec![("events".to_owned(), lab.ok(&["events"]).stdout)];
     for word in ["notes", "notes-db"] {
@@ -331,7 +331,7 @@ fn an_invalid_or_failed_get_leaves_nothing() {
         assert_eq!(lab.get::<Vec<AppRecord>>(&["apps", "got"]), Vec::new(), "{args:?}");
         assert_eq!(store.volumes("s1"), BTreeSet::new(), "{args:?}");
     }
-    // It fails after its database was made.
+    // This app fails after its database has been created.
     let ends = NOTES.replace("exec httpd -f -p 8080 -h /data", "exit 3");
     let broken = || {
         let command = command_with(lab.files(), &[("notes.toml", &ends), ("redis.toml", FAKE_REDIS)], &["get", "notes"]);
@@ -343,7 +343,7 @@ fn an_invalid_or_failed_get_leaves_nothing() {
     assert!(lab.containers().is_empty());
     assert_eq!(lab.get::<Vec<AppRecord>>(&["apps", "got"]), Vec::new());
     assert_eq!(store.volumes("s1"), BTreeSet::new());
-    // Alone, they share the only server; a failure later leaves the data of before.
+    // The app and its database share the only server. A failed reinstall keeps the existing data.
     store.command(&["get", "notes"]).run().assert_code(0);
     lab.ok(&["rm", "-f", "notes"]);
     broken();
@@ -384,7 +384,7 @@ fn concurrent_gets_install_one_app() {
     assert!(store.read_file("notes.data", "store").contains(&password));
 }
 
-/// Whether the app is there as a whole: its containers serve, and it answers.
+/// Returns whether the app is fully installed: both containers are healthy and its page loads.
 fn is_fully_installed(lab: &Lab) -> bool {
     let all = app_containers(lab);
     all.len() == 2

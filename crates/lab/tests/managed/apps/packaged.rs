@@ -1,17 +1,17 @@
-//! The store's own apps, made of Debian's packages.
+//! Tests the built-in catalogue's apps, with images built from Debian packages.
 
 use super::*;
 
-/// What somebody who installs WordPress types into its first page.
+/// The form data that a user submits on WordPress's installation page.
 const INSTALL_FORM: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin_password=Correct-Horse-9&admin_password2=Correct-Horse-9&pw_weak=1&\
      admin_email=admin%40blog.example&blog_public=0&Submit=Install+WordPress&language=";
 
-/// In one cluster, for the base system below all of them is made once.
+/// All apps are tested in one cluster, so that their common base system is built only once.
 #[test]
 fn apps_from_packages_are_installed_answer_and_keep_their_data() {
     let lab = Lab::up(2);
     if !is_long() {
-        // Other tests need these images too, so each is made once for all. `get` makes those of WordPress and memcached.
+        // Other tests need these images too, so they come from the shared cache. `get` builds those of WordPress and memcached.
         ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.import_app_image(app));
     }
     wordpress_keeps_its_data(&lab);
@@ -36,7 +36,7 @@ fn wordpress_keeps_its_data(lab: &Lab) {
         let shown = fetch_page(lab, &server, ("blog.example", "/")).assert_code(0);
         assert!(shown.stdout.contains("Birds of the town"), "{shown}");
     }
-    // The data is on the other server after a promotion. Older data stays where the database began.
+    // After a promotion the current data is on the other server, while stale data remains on the original one.
     let other = server_of(lab, "blog");
     for line in [&["replica", "blog-db", other.as_str()][..], &["stop", "blog-db"], &["promote", "blog-db"]] {
         lab.command(&[&["db"], line].concat()).timeout(TIMEOUT * 2).run().assert_code(0);
@@ -58,16 +58,17 @@ fn wordpress_keeps_its_data(lab: &Lab) {
     assert!(lab.servers().iter().all(|server| volumes(lab, server).is_empty()));
 }
 
-/// How an app of packages shows that it works.
+/// A check that an installed app works.
 enum SmokeTest {
-    /// A page of its web port, with this in it.
+    /// The page at this path on the app's web port must contain this text.
     Page(&'static str, &'static str),
-    /// A command inside, with this in what it says.
+    /// This command, run in the app's container, must print this text.
     Command(&'static [&'static str], &'static str),
 }
 use SmokeTest::{Command as Prints, Page};
 
-/// Each app that can be made of packages, save WordPress and MariaDB, which are got above: what it is told, and how it answers.
+/// Each app that can be built from packages, with its extra `get` flags and its smoke test. WordPress and MariaDB are tested
+/// separately.
 const PACKAGED: &[(&str, &[&str], SmokeTest)] = &[
     ("nginx", &[], Page("/", "nginx runs")),
     ("httpd", &[], Page("/", "httpd runs")),
@@ -117,12 +118,12 @@ const PACKAGED: &[(&str, &[&str], SmokeTest)] = &[
     ),
 ];
 
-/// The apps that are got each time; all are with `ROOST_LONG=1`.
+/// The apps that are tested by default. With `ROOST_LONG=1` all apps are tested.
 const DEFAULT_APPS: [&str; 4] = ["nginx", "memcached", "postgresql", "keepalived"];
 
 fn install_and_check(lab: &Lab, (app, flags, smoke_test): &(&str, &[&str], SmokeTest)) {
     let publish: &[&str] = if matches!(smoke_test, Page(..)) { &["-u", "app.example"] } else { &[] };
-    // One finds out by itself that no registry can be reached from a sandbox.
+    // For one app, omit `--from packages`, so that `get` must fall back to packages because a sandbox cannot reach a registry.
     let by_itself = *app == "memcached";
     let from: &[&str] = if by_itself { &[] } else { &["--from", "packages"] };
     let got = lab.command(&[&["get", *app], from, *flags, publish].concat()).timeout(BUILD_TIMEOUT).run().assert_code(0);

@@ -1,4 +1,4 @@
-//! Jobs, networks and the cluster as the allowed clients of a database.
+//! Tests allowing jobs, networks and the whole cluster as clients of a database.
 
 use crate::{TIMEOUT, assert_rejected, cluster, ok, words};
 use lab::{Lab, eventually};
@@ -15,13 +15,13 @@ fn mariadb_admits_named_clients() {
     admits_named_clients("mysql", "mariadb", "MYSQL_PWD=secret mariadb --connect-timeout=3 -N -h db -u ann shop -e");
 }
 
-/// `client` is the engine's own client, up to its statement.
+/// Checks a database's client allow list. `client` is the command line of the engine's client, without the final SQL statement.
 fn admits_named_clients(engine: &str, app: &str, client: &str) {
     let lab = &cluster(2, &[app]);
     let added = ok(lab, &format!("db add {engine} s1 ann shop -n db -p secret"));
     assert!(added.stderr.contains("10.0.1.0/24: containers on s1 may connect"), "{added}");
     let (image, pid) = (lab.container("db").image, lab.container("db").pid);
-    // Each instance tries once, as its first action.
+    // Each instance connects once, immediately after it starts.
     let script = format!("{client} 'SELECT 41 + 1' || echo blocked; exec sleep 600");
     let start =
         |line: &str| lab.ok(&[&words(line)[..], &["--stop-timeout", "0", "--entrypoint", "sh", &image, "-c", &script]].concat());
@@ -80,7 +80,7 @@ fn check_denial_is_explained(lab: &Lab) {
     assert!(ok(lab, "why db").stdout.contains("others  get no answer, such as web/1"));
 }
 
-/// What the first connection of an instance printed.
+/// Waits for an instance's first connection attempt and returns its output.
 fn first_try(lab: &Lab, instance: &str) -> String {
     lab::eventually_some(TIMEOUT, "it has tried", || {
         Some(lab.roost(&["logs", instance]).text().to_owned()).filter(|text| !text.is_empty())

@@ -1,4 +1,4 @@
-//! MariaDB and PostgreSQL. Both pass the same tests, asked by their own clients.
+//! Runs the same lifecycle tests against MariaDB and PostgreSQL, using each engine's own client.
 
 pub mod clients;
 pub mod promotion;
@@ -84,7 +84,8 @@ fn check_invalid_input(lab: &Lab, engine: &str) {
 fn check_access(lab: &Lab, ann: Login<'_>) {
     let dropped = ann.client(lab, "s1", "SELECT 1").run();
     assert!(dropped.stderr.contains("timeout expired") || dropped.stderr.contains("(110)"), "{dropped}");
-    // Without the firewall's rule the database refuses by itself. The agent may put the rule back meanwhile.
+    // Even without the firewall rule, the database itself rejects the client. Retry, because the agent may restore the rule at
+    // any time.
     eventually(TIMEOUT, "the database refuses", || {
         lab.exec_on("s2", &words("nft flush chain bridge roost fences")).run().assert_code(0);
         let said = ann.client(lab, "s1", "SELECT 1").run().stderr;
@@ -102,7 +103,7 @@ fn check_access(lab: &Lab, ann: Login<'_>) {
 
 fn check_users(lab: &Lab, ann: Login<'_>) {
     let is_refused = |login: Login<'_>| login.client(lab, "s1", "SELECT 1").run().code != 0;
-    // As a pattern, my_shop would match it.
+    // If the name `my_shop` were treated as an SQL pattern, it would also match `my-shop`.
     ok(lab, "db grant db bob my-shop");
     ok(lab, "db grant db eve my-shop");
     assert_rejected(lab, &[("db show db --password", 2, "of bob, eve: choose one")]);
@@ -128,7 +129,7 @@ fn check_users(lab: &Lab, ann: Login<'_>) {
     ok(lab, "db drop db my-shop -y");
 }
 
-/// The server loses its power while a client writes.
+/// Checks that no acknowledged write is lost when the server loses power while a client is writing.
 fn check_crash_recovery(lab: &Lab, ann: Login<'_>) {
     let writes: String = (1..=50_000).map(|n| format!("INSERT INTO t VALUES ({n}, md5('{n}'));\nSELECT {n};\n")).collect();
     let writer = ann.client(lab, "s1", &writes).start();
@@ -142,7 +143,7 @@ fn check_crash_recovery(lab: &Lab, ann: Login<'_>) {
     assert_eq!(ann.query(lab, "s1", &format!("SELECT count(*) FROM t WHERE n <= {acknowledged}")), acknowledged.to_string());
 }
 
-/// What was set on the database itself, and granted by hand, is as before after a restore.
+/// Checks that database-level settings and manual grants survive `restore`.
 fn check_settings_survive(lab: &Lab, engine: &str, restore: impl FnOnce()) {
     let (set, read, expected) = match engine {
         "mysql" => {
@@ -172,7 +173,7 @@ fn check_backup(lab: &Lab, ann: Login<'_>) {
     lab.roost(&words(&format!("db restore db -f {cut} -y"))).assert_code(1);
     assert_eq!(ann.query(lab, "s1", "SELECT count(*) FROM t"), "1");
     if ann.engine == "mysql" {
-        // As if it came from another instance.
+        // Change the definer, as if the dump came from another instance.
         fs::write(&whole, String::from_utf8(bytes).unwrap().replace("`ann`@`%`", "`gone`@`elsewhere`")).unwrap();
     }
     let sleep = if ann.engine == "mysql" { "sleep" } else { "pg_sleep" };
@@ -189,7 +190,7 @@ fn check_backup(lab: &Lab, ann: Login<'_>) {
 fn check_promotion(lab: &Lab, ann: Login<'_>) {
     ok(lab, "db replica db s3");
     if ann.engine == "postgresql" {
-        // The replica has to raise this too, or it stops replaying.
+        // The replica must raise this setting too, or it stops replaying the primary's log.
         lab.command(&words("db shell db")).stdin("ALTER SYSTEM SET max_connections = 120").run().assert_code(0);
         ["stop", "start"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
     }
@@ -216,12 +217,12 @@ fn check_promotion(lab: &Lab, ann: Login<'_>) {
     }
 }
 
-/// A replica that has just started answers before its check has passed.
+/// Returns whether the replica's health check has passed. A replica that has just started accepts queries before that.
 pub fn is_replica_ready(lab: &Lab) -> bool {
     lab.container("db-replica").health == Some(api::report::Health::Healthy)
 }
 
-/// It comes back as a replica, and is not promoted while it lacks a transaction.
+/// Checks that the old primary returns as a replica, and cannot be promoted while it lacks a transaction.
 fn the_old_primary_takes_over_again(lab: &Lab, ann: Login<'_>, replica: Login<'_>) {
     let fault = |verb| drop(lab.sandbox(&[verb, "s2"]).run().assert_code(0));
     let is_back = || lab.server_views().iter().all(|view| view.liveness == api::cluster::server::Liveness::Alive);
@@ -245,7 +246,8 @@ fn the_old_primary_takes_over_again(lab: &Lab, ann: Login<'_>, replica: Login<'_
     misses(2, ["kill", "start"]);
     assert_rejected(lab, &[("db promote db", 4, "lacks")]);
     catches_up("2");
-    // After a cut, the kernel may still deliver what the stopped primary had sent.
+    // After a partition heals, the kernel may still deliver data that the stopped primary had sent, so this promotion may
+    // succeed.
     misses(3, ["cut", "heal"]);
     let first = lab.roost(&words("db promote db"));
     eprintln!("{first}");
@@ -262,7 +264,7 @@ fn check_upgrade(lab: &Lab, ann: Login<'_>) {
     fs::create_dir(&folder).unwrap();
     fs::write(format!("{folder}/Dockerfile"), format!("FROM {}\nCOPY Dockerfile /newer\n", lab.container("db").image)).unwrap();
     ok(lab, &format!("build {folder} -t newer"));
-    // Backups go into the directory that the command is typed in.
+    // `db upgrade` writes its backups to the working directory.
     let upgrade = |image| {
         let line = format!("env -C {folder} {} db upgrade db --image {image}", lab::binary().display());
         lab.exec_on("s1", &words(&line)).timeout(TIMEOUT * 3).run()

@@ -1,11 +1,12 @@
-//! The manager refuses a promotion that loses transactions, whichever client asks for it.
+//! Tests that the manager rejects a promotion that would lose transactions, whether the request comes from the API or the command
+//! line.
 
 use crate::{Login, TIMEOUT, assert_rejected, cluster, databases::is_replica_ready, ok, words};
 use lab::{Lab, OUTSIDE, eventually};
 
 const ROWS: &str = "SELECT count(*) FROM t";
 
-/// Makes an instance on s1 whose stopped primary has two rows, and whose replica on s2 has one.
+/// Creates an instance whose stopped primary on s1 has two rows, and whose replica on s2 has only one.
 fn with_replica_behind<'a>(lab: &Lab, engine: &'a str) -> Login<'a> {
     ok(lab, &format!("adddb {engine} s1 ann shop -n db -p secret --replica s2"));
     let ann = Login { engine, instance: "db", user: "ann", password: "secret", database: "shop" };
@@ -13,7 +14,7 @@ fn with_replica_behind<'a>(lab: &Lab, engine: &'a str) -> Login<'a> {
         || Login { instance: "db-replica", ..ann }.client(lab, "s1", ROWS).run().text() == "1" && is_replica_ready(lab);
     ann.query(lab, "s1", "CREATE TABLE t (n INT); INSERT INTO t VALUES (1)");
     eventually(TIMEOUT, "the replica follows", has_one_row);
-    // The row may have reached the replica and not yet its disk.
+    // The replica may have received the row without writing it to disk yet.
     ok(lab, "exec db-replica /etc/roost/control catch_up");
     let before = lab.container("db-replica").pid;
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
@@ -27,7 +28,7 @@ fn with_replica_behind<'a>(lab: &Lab, engine: &'a str) -> Login<'a> {
     ann
 }
 
-/// Sends a request about the instance to the API. Returns what curl prints.
+/// Sends an API request for the instance `db` and returns curl's output.
 fn request(lab: &Lab, query: &str, more: &[&str]) -> String {
     let line = format!("curl -sS --unix-socket {} http://roost/v1/dbs/db{query}", lab.socket("s1").display());
     lab.exec_on(OUTSIDE, &[&words(&line)[..], more].concat()).timeout(TIMEOUT).run().assert_code(0).stdout

@@ -1,4 +1,4 @@
-//! Settings, limits and TLS of MariaDB and PostgreSQL, checked with their own clients.
+//! Tests the settings, resource limits and TLS of MariaDB and PostgreSQL, using each engine's own client.
 
 use crate::{Login, TIMEOUT, assert_rejected, certificate, cluster, databases::is_replica_ready, file, ok, words};
 use lab::{Lab, Output, eventually};
@@ -30,14 +30,15 @@ pub const fn ann_login(engine: &str) -> Login<'_> {
     Login { engine, instance: "db", user: "ann", password: "secret", database: "my_shop" }
 }
 
-/// The value of a setting in a new session.
+/// Returns the value of a setting as seen by a new session.
 #[track_caller]
 pub fn setting_value(lab: &Lab, login: Login<'_>, name: &str) -> String {
     let query = if login.engine == "mysql" { format!("SELECT @@{name}") } else { format!("SHOW {name}") };
     login.query(lab, "s1", &query)
 }
 
-/// Runs the engine's client in the instance's image, which verifies the host's name against the CA in a file of the lab.
+/// Connects to `host` with the engine's client inside the database container. The client verifies the host name against the CA in
+/// the file `ca`.
 pub fn connect_verified(lab: &Lab, engine: &str, host: &str, ca: &str) -> Output {
     let client = match engine {
         "mysql" => format!(
@@ -57,7 +58,7 @@ pub fn assert_verified(lab: &Lab, engine: &str, host: &str, ca: &str) {
     assert!(out.stdout.contains("TLSv1."), "{out}");
 }
 
-/// Saves the instance's CA, and returns the file.
+/// Saves the instance's CA certificate to a file and returns its path.
 pub fn export_ca(lab: &Lab) -> String {
     let ca = file(lab, "ca.pem");
     fs::write(&ca, ok(lab, "db ca db").stdout).unwrap();
@@ -72,7 +73,7 @@ fn accepts_plain_text(lab: &Lab, engine: &str) -> bool {
     lab.roost(&["exec", "db", "sh", "-c", client]).code == 0
 }
 
-/// The serial number of the certificate that the primary serves.
+/// Returns the serial number of the certificate that the primary presents.
 fn serial(lab: &Lab, engine: &str) -> String {
     let (protocol, port) = if engine == "mysql" { ("mysql", 3306) } else { ("postgres", 5432) };
     let address = lab.container("db").address.unwrap();
@@ -160,7 +161,8 @@ fn check_live_reload(lab: &Lab, ann: Login<'_>) {
     assert_eq!(setting_value(lab, ann, other), default);
 }
 
-/// Prints the value that PostgreSQL has read from its files. A client would override this setting.
+/// A script that prints the `application_name` from PostgreSQL's configuration files. `SHOW` cannot be used, because the client
+/// overrides this setting.
 const FILE_SETTING: &str =
     "echo \"SELECT setting FROM pg_file_settings WHERE name = 'application_name'\" | /etc/roost/control shell -At";
 
@@ -182,7 +184,8 @@ fn check_replica_settings(lab: &Lab, engine: &str) {
     assert_eq!(setting_value(lab, replica, "max_connections"), "200");
     let ca = export_ca(lab);
     assert_verified(lab, engine, "db-replica.internal", &ca);
-    // A PostgreSQL replica cannot start with a lower limit than its log has.
+    // Lowering the limit needs care: a PostgreSQL replica cannot start with a lower `max_connections` than its write-ahead log
+    // records.
     ok(lab, "db set db --unset max_connections");
     follows(2);
     survives_strict_sessions(lab, ann);
@@ -206,7 +209,7 @@ fn check_replica_settings(lab: &Lab, engine: &str) {
     assert!(ok(lab, "certificates").stdout.contains("db.internal"));
 }
 
-/// Settings for the users' sessions do not break the statements that manage users.
+/// Checks that strict session settings do not break the statements that Roost uses to manage users.
 fn survives_strict_sessions(lab: &Lab, ann: Login<'_>) {
     let (strict, names) = match ann.engine {
         "mysql" => ("sql_mode=ANSI_QUOTES,NO_BACKSLASH_ESCAPES max_statement_time=0.000001", "sql_mode,max_statement_time"),
@@ -223,7 +226,8 @@ fn survives_strict_sessions(lab: &Lab, ann: Login<'_>) {
     }
 }
 
-/// No engine can check a setting while the instance is stopped and has no replica.
+/// Checks that a start with a bad setting falls back to the last good settings. The setting gets past validation because the
+/// instance is stopped and has no replica, so no engine is running to check it.
 fn check_settings_fallback(lab: &Lab, ann: Login<'_>) {
     let bad = if ann.engine == "mysql" { "default_storage_engine" } else { "shared_preload_libraries" };
     for line in ["db replica db none", "db stop db", &format!("db set db {bad}=missing")] {

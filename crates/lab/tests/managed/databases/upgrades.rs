@@ -1,4 +1,4 @@
-//! Upgrades of MariaDB and PostgreSQL to their next major versions.
+//! Tests upgrades of MariaDB and PostgreSQL to their next major versions.
 
 use crate::{
     Login, TIMEOUT, assert_rejected, cluster,
@@ -21,7 +21,7 @@ fn postgresql_is_upgraded_to_the_next_major_version() {
     check_major_upgrade(&cluster(2, &["postgresql", "postgresql@trixie"]), "postgresql", ["15", "17"]);
 }
 
-/// Data of the user, and what an administrator has made by hand.
+/// Two SQL scripts: one that creates the application user's data, and one for objects that an administrator creates manually.
 const MYSQL_DATA: [&str; 2] = [
     "CREATE TABLE t (n INT PRIMARY KEY, s TEXT CHARACTER SET utf8mb4); INSERT INTO t SELECT seq, md5(seq) FROM seq_1_to_20000;
      CREATE VIEW v AS SELECT * FROM t; CREATE TABLE writes (n INT)",
@@ -41,7 +41,7 @@ const POSTGRESQL_DATA: [&str; 2] = [
      GRANT SELECT ON t TO viewer",
 ];
 
-/// The checksum of the rows, and the properties of the databases.
+/// Returns a checksum of the rows and a listing of the databases' properties. Also checks the privileges of the user `viewer`.
 fn checksums(lab: &Lab, ann: Login<'_>) -> [String; 2] {
     let (rows, properties) = match ann.engine {
         "mysql" => (
@@ -67,7 +67,7 @@ fn shell(lab: &Lab, sql: &str) -> String {
     lab.command(&words("db shell db")).stdin(sql).run().assert_code(0).stdout
 }
 
-/// `db upgrade`, typed in the directory that gets the backups.
+/// Builds a `db upgrade` command whose working directory receives the backups.
 fn upgrade(lab: &Lab, flags: &str) -> TestCommand {
     let line = format!("env -C {} {} db upgrade db {flags}", file(lab, "backups"), lab::binary().display());
     lab.exec_on("s1", &words(&line)).timeout(TIMEOUT * 6)
@@ -121,7 +121,8 @@ fn check_major_upgrade(lab: &Lab, engine: &str, [old, new]: [&str; 2]) {
     assert_eq!(checksums(lab, ann), before);
 }
 
-/// An upgrade is refused for a setting, fails in the conversion, and is interrupted.
+/// Checks three failed upgrades: one rejected because of a removed setting, one that fails during conversion, and one that is
+/// interrupted.
 fn fails_safely(lab: &Lab, engine: &str, new: &str) {
     let flags = format!("--engine-version {new} --no-backup");
     let (removed, default) = if engine == "mysql" { ("innodb_defragment", "OFF") } else { ("vacuum_defer_cleanup_age", "0") };

@@ -1,4 +1,4 @@
-//! Restoring the dumps of other tools, locales, and databases that an administrator has created.
+//! Tests restoring dumps written by other tools, with their locales, and using databases that an administrator created manually.
 
 use crate::{Login, TIMEOUT, cluster, file, ok, words};
 use lab::{Lab, Output, eventually};
@@ -33,19 +33,19 @@ impl<'a> Instance<'a> {
         self.lab.command(&words("db shell db")).stdin(sql).run().assert_code(0);
     }
 
-    /// Restores standard input. `arguments` start with the database.
+    /// Runs `db restore` with `dump` on standard input. `arguments` starts with the database's name.
     fn restore(&self, arguments: &str, dump: impl Into<Vec<u8>>) -> Output {
         self.lab.command(&words(&format!("db restore db {arguments} -f - -y"))).stdin(dump).timeout(TIMEOUT * 3).run()
     }
 
-    /// The output of a shell command in the instance's container.
+    /// Runs a shell command in the instance's container and returns its binary output.
     fn dump(&self, command: &str) -> Vec<u8> {
         ok_in_container(self.lab, &format!("{command} > /dev/shm/dump"));
         let hex = ok_in_container(self.lab, "od -An -v -tx1 /dev/shm/dump").stdout;
         hex.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
     }
 
-    /// Each dump is refused with its reason, and both databases keep their data.
+    /// Asserts that each dump is rejected with the given reason, and that both databases keep their data.
     fn assert_rejects(&self, dumps: &[(&[u8], &str)]) {
         let before = self.query("my_app", "SELECT * FROM t");
         for (dump, reason) in dumps {

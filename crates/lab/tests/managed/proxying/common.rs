@@ -1,4 +1,4 @@
-//! Checks that every site and balancer passes.
+//! HTTP checks that every site and load balancer must pass.
 
 use super::Frontend;
 use crate::{TIMEOUT, file, ok, words};
@@ -148,7 +148,8 @@ fn reloads_under_http2(front: &Frontend<'_>) {
     (1..=3).for_each(|round| front.set(&format!("--response-header X-Round:{round}")));
     std::fs::write(stop, "").unwrap();
     let out = load.wait(TIMEOUT);
-    // Nginx's GOAWAY can cross a new request, which Nginx then has not read. RFC 9113 lets the client repeat it, but curl 7.88 does not.
+    // Nginx's GOAWAY can race with a new request, which Nginx then never reads. RFC 9113 lets the client retry it, but curl 7.88
+    // does not, so these failures are tolerated.
     let lines: Vec<&str> = out.stderr.lines().collect();
     let errors: Vec<&[&str]> = lines.windows(5).filter(|trace| trace[4].starts_with("curl: (")).collect();
     let is_unread = |trace: &&&[&str]| front.name != "haproxy" && trace.iter().any(|line| line.contains("GOAWAY"));

@@ -1,4 +1,4 @@
-//! Backends that send 1xx responses before the final one, behind every kind of HTTP proxy.
+//! Tests backends that send 1xx responses before the final one, behind every kind of HTTP proxy.
 
 use crate::{TIMEOUT, certificate, cluster, curl, ok};
 use lab::{Lab, eventually};
@@ -13,7 +13,7 @@ const PROCESSING: &str = "HTTP/1.1 102 Processing\r\n\r\n";
 const FINAL: &str = "HTTP/1.1 404 Not Found\r\nX-Final: yes\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n";
 const PATHS: [&str; 8] = ["apart", "together", "several", "split", "large", "bare", "continue", "plain"];
 
-/// The packets that answer a request.
+/// Returns the mock backend's response for `path`, split into the packets in which it is sent.
 fn packets(path: &str) -> Vec<String> {
     let all = |parts: &[&str]| parts.iter().map(ToString::to_string).collect();
     match path {
@@ -34,7 +34,7 @@ fn packets(path: &str) -> Vec<String> {
     }
 }
 
-/// Answers the requests of one connection, which stays open between them.
+/// Serves the requests of one keep-alive connection.
 fn serve_connection(mut stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
@@ -45,13 +45,13 @@ fn serve_connection(mut stream: &TcpStream) -> io::Result<()> {
         io::copy(&mut reader.by_ref().take(length.unwrap_or(0)), &mut io::sink())?;
         for packet in packets(path) {
             stream.write_all(packet.as_bytes())?;
-            // The pause keeps the packets apart.
+            // Pause so that TCP does not merge the packets.
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 }
 
-/// Requests every path in a row, with GET and then with POST.
+/// Requests every path with GET and then with POST, and asserts that each final response arrives.
 #[track_caller]
 fn final_responses_arrive(lab: &Lab, flags: &str, url: &str) {
     let ask = |more: &str, path: &str| curl(lab, &format!("-k --connect-to ::10.200.0.1: {flags} {more} {url}/{path}"));
@@ -62,7 +62,7 @@ fn final_responses_arrive(lab: &Lab, flags: &str, url: &str) {
     }
 }
 
-/// A WebSocket handshake that follows hints still succeeds, and later bytes are not taken for HTTP.
+/// Checks that a WebSocket handshake succeeds after early hints, and that later bytes are not parsed as HTTP.
 fn upgrades_still_work(lab: &Lab) {
     let mut stream = lab.netns(lab::OUTSIDE).run(|| TcpStream::connect("10.200.0.1:80")).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();

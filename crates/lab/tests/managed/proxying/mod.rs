@@ -1,4 +1,4 @@
-//! HTTP behaviour that sites, Nginx balancers and HAProxy balancers have in common.
+//! Tests the HTTP behaviour that sites, Nginx load balancers and HAProxy load balancers have in common.
 
 mod common;
 pub mod interim_responses;
@@ -10,16 +10,16 @@ use serde_json::Value;
 use std::cell::RefCell;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/managed/proxying");
-/// Debian's Python, which has the gRPC module.
+/// The path of Debian's Python, which has the gRPC module.
 const PYTHON: &str = "/usr/bin/python3";
 
-/// A cluster, and the backends of `backends.py` beside it.
+/// A cluster, and the backends of `backends.py` running on the external client.
 struct Setup {
     _backends: Background,
     lab: Lab,
-    /// The address of the backends and of the clients.
+    /// The external client's address, which both the backends and the test clients use.
     outside: String,
-    /// The certificate of `app.example`, and its key.
+    /// The paths of the certificate and key for `app.example`.
     certificate: [String; 2],
 }
 
@@ -32,7 +32,7 @@ impl Setup {
         Self { _backends: backends, certificate: certificate(&lab, "app", "DNS:app.example"), lab, outside }
     }
 
-    /// Publishes `app.example` with a certificate on a web server and on a balancer of each engine.
+    /// Publishes `app.example` with a certificate on a web server and on a load balancer of each engine.
     fn start_frontends(&self) -> [Frontend<'_>; 3] {
         let ([certificate, key], backend) = (&self.certificate, format!("{}:8000", self.outside));
         let tls = format!("-c {certificate} -k {key}");
@@ -51,33 +51,34 @@ impl Setup {
         })
     }
 
-    /// Runs curl outside the cluster, with every name leading to `s1`.
+    /// Runs curl on the external client, connecting to s1 for every host name.
     fn curl(&self, args: &[&str]) -> Output {
         let common = words("curl -sSk --max-time 20 --path-as-is --connect-to ::10.200.0.1:");
         self.lab.exec_on(OUTSIDE, &[&common[..], args].concat()).run()
     }
 
-    /// The request as the backend saw it.
+    /// Sends a request and returns the backend's JSON description of what it received.
     #[track_caller]
     fn echo(&self, args: &[&str]) -> Value {
         let out = self.curl(args);
         serde_json::from_str(&out.stdout).unwrap_or_else(|_| panic!("{args:?}: {out}"))
     }
 
-    /// The status of the response, and its `Location` header if it has one.
+    /// Sends a request and returns the response's status, followed by its `Location` header if it has one.
     fn status(&self, args: &[&str]) -> String {
         let format = ["-o", "/dev/null", "-w", "%{http_code} %header{location}"];
         self.curl(&[&format[..], args].concat()).stdout.trim().to_owned()
     }
 
-    /// A client of `client.py`. `root` is a certificate, or `-` for no TLS.
+    /// Builds a command that runs one of the clients in `client.py`. `root` is the CA certificate to trust, or `-` for no TLS.
     fn client(&self, client: &str, port: u16, root: &str, pause: u64) -> TestCommand {
         let line = format!("{PYTHON} {SCRIPTS}/client.py {client} 10.200.0.1 {port} {root} {pause}");
         self.lab.exec_on(OUTSIDE, &words(&line)).timeout(TIMEOUT * 2)
     }
 }
 
-/// Makes `root.crt`, and with two intermediates below it a chain for `backend.example` and `box.internal`.
+/// Creates `root.crt`, two intermediates and a certificate for `backend.example` and `box.internal`. Returns the paths of the
+/// chain and the key.
 fn backend_certificate(lab: &Lab) -> [String; 2] {
     let at = |name: &str, end: &str| file(lab, &format!("{name}.{end}"));
     let leaf = "-addext subjectAltName=DNS:backend.example,DNS:box.internal -addext basicConstraints=CA:FALSE";
@@ -96,7 +97,7 @@ fn backend_certificate(lab: &Lab) -> [String; 2] {
     [at("chain", "crt"), at("leaf", "key")]
 }
 
-/// A site or a balancer that serves `app.example`.
+/// A site or load balancer that serves `app.example`.
 struct Frontend<'a> {
     setup: &'a Setup,
     name: &'static str,
@@ -114,7 +115,7 @@ impl Frontend<'_> {
         format!("http://app.example:{}{path}", self.http)
     }
 
-    /// The command that changes its HTTP options.
+    /// Runs the command that changes this frontend's HTTP options, without checking its exit code.
     fn try_set(&self, flags: &[&str]) -> Output {
         let line = match self.name {
             "site" => format!("site add site app.example {} --replace", self.backend.borrow()),
@@ -128,14 +129,15 @@ impl Frontend<'_> {
         self.try_set(&words(flags)).assert_code(0);
     }
 
-    /// Replaces its backend.
+    /// Replaces this frontend's backend.
     #[track_caller]
     fn set_backend(&self, backend: &str) {
         let (before, lab, name) = (self.backend.replace(backend.to_owned()), &self.setup.lab, self.name);
         if name == "site" {
             return self.set("");
         }
-        // The new place may have another scheme, and the backends of a balancer all have one.
+        // Delete the old backend first, because the new one may use another scheme and all backends of a load balancer must share
+        // one.
         ok(lab, &format!("lb backends delete {name} {before}"));
         ok(lab, &format!("lb backends add {name} {backend}"));
     }
@@ -151,7 +153,7 @@ fn sites_and_balancers_pass_http_alike() {
     let fronts = setup.start_frontends();
     let forward =
         format!("nc -ll -p 8001 -e nc {0} 8001 & nc -ll -p 8002 -e nc {0} 8002 & nc -ll -p 8003 -e nc {0} 8003", setup.outside);
-    // Only DNS knows the alias, so Nginx reaches it through a relay.
+    // The alias exists only in DNS, so Nginx reaches it through a relay.
     setup
         .lab
         .ok(&[&words("run -d --name forward --network-alias box --stop-timeout 0 tiny /bin/sh -c")[..], &[&forward]].concat());
@@ -172,7 +174,7 @@ fn uploads_streams_and_websockets_may_pause_for_more_than_a_minute() {
     let fronts = setup.start_frontends();
     let mut clients: Vec<Background> =
         fronts.iter().flat_map(|front| ["upload", "websocket"].map(|client| front.client(client, PAUSE).start())).collect();
-    // The paused requests also outlive this reload.
+    // Let the clients start first, so that their paused requests must also survive the reload below.
     std::thread::sleep(std::time::Duration::from_secs(5));
     for front in &fronts {
         front.set_backend(&format!("grpc://{}:8002", setup.outside));

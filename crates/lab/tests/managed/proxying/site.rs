@@ -1,4 +1,4 @@
-//! Checks of what only web servers have: several hosts, paths and redirects.
+//! Checks for features that only web servers have: multiple hosts, paths and redirects.
 
 use super::Setup;
 use crate::{assert_rejected, ok, words};
@@ -10,7 +10,7 @@ pub fn check_all(setup: &Setup) {
     works_behind_a_balancer(setup);
 }
 
-/// Publishes the echo backend with a header that names the site.
+/// Adds a site for the echo backend, with a request header that identifies the site.
 fn add_site(setup: &Setup, url: &str, flags: &str) {
     ok(&setup.lab, &format!("site add site {url} {}:8000 --request-header X-Site:{url} {flags}", setup.outside));
 }

@@ -1,4 +1,4 @@
-//! Web servers: many sites at one address, on a real Nginx.
+//! Tests web servers, which serve many sites at one address, on a real Nginx.
 
 pub mod redundancy;
 pub mod site_lookup;
@@ -8,12 +8,12 @@ use lab::{Client, Lab, OUTSIDE, Output, Requests, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{net::SocketAddr, time::Duration};
 
-/// Longer than anything takes on a loaded machine.
+/// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// An image from packages, the first time.
+/// The timeout for a command that must first build an image from packages.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A page of a site, asked from outside at a server's address.
+/// Fetches `url` from the external client, connecting to the address of `server`.
 fn fetch_page(lab: &Lab, server: &str, url: &str) -> Output {
     let (scheme, host) = url.split_once("://").unwrap();
     let port = if scheme == "https" { 443 } else { 80 };
@@ -21,7 +21,7 @@ fn fetch_page(lab: &Lab, server: &str, url: &str) -> Output {
     lab.exec_on(OUTSIDE, &["curl", "-sS", "-k", "--fail", "--max-time", "10", "--resolve", &resolve, url]).run()
 }
 
-/// A container that serves a page which names it.
+/// Starts a container that serves a page with its own name.
 fn start_backend(lab: &Lab, name: &str, server: &str) {
     let script = "mkdir -p /srv/w; echo $0 > /srv/w/index.html; exec httpd -f -p 8000 -h /srv/w";
     let at = format!("{server}:{name}");
@@ -49,7 +49,7 @@ fn sites_are_added_and_removed_without_losing_requests() {
     let address = lab.container("minio").address.unwrap();
     lab.ok(&["pubapp", "nginx1", "mywordpress.org", "wordpress.app:8000"]);
     lab.ok(&["pubapp", "nginx1", "http://MyMinio.org/", &format!("{address}:8000")]);
-    // A command is done when it is true: nobody has to wait and ask again.
+    // `pubapp` returns only when the site is live, so the test needs no retries.
     assert_eq!(fetch_page(&lab, "s1", "http://mywordpress.org").assert_code(0).text(), "wordpress");
     assert_eq!(fetch_page(&lab, "s1", "http://myminio.org").assert_code(0).text(), "minio");
     assert_ne!(fetch_page(&lab, "s1", "http://other.org").code, 0);
@@ -66,7 +66,8 @@ fn sites_are_added_and_removed_without_losing_requests() {
     lab.ok(&["run", "-d", "-p", "80:8000", "--name", "s1:after", "tiny", "sleep", "600"]);
 }
 
-/// Without the directory, Nginx is as it is during a reload. What it has cached of the directory must not hide that.
+/// Checks that Nginx closes keep-alive connections only during a reload. The test simulates a reload by removing the marker
+/// directory `/dev/shm/steady`, and Nginx's file cache must not hide the removal.
 fn connections_close_only_during_a_reload(lab: &Lab) {
     let urls = format!("http://{}/?[1-200]", lab.address("s1"));
     let closed = || {
@@ -104,12 +105,12 @@ fn check_https(lab: &Lab) {
     let to = SocketAddr::from((lab.address("s1"), 80));
     let moved = lab.netns(OUTSIDE).run(|| Client::get_with_host(to, "safe.example")).unwrap_err().to_string();
     assert!(moved.contains("301") && moved.contains("https://safe.example/"), "{moved}");
-    // Its key is seen by nobody, and stays when something else changes.
+    // The private key is never shown, and it is kept when another site changes.
     let shown = lab.ok(&["webserver", "show", "nginx1", "-o", "json"]).stdout;
     assert!(shown.contains("BEGIN CERTIFICATE") && !shown.contains("PRIVATE KEY") && !shown.contains("sealed"), "{shown}");
     lab.ok(&["pubapp", "nginx1", "more.example", "minio.app:8000"]);
     assert_eq!(fetch_page(lab, "s1", "https://safe.example").assert_code(0).text(), "wordpress");
-    // One's own certificate.
+    // Use a certificate that the user supplies.
     let file = |name: &str| lab.files().join(name).display().to_string();
     for name in ["one", "two"] {
         let (key, certificate) = (file(&format!("{name}.key")), file(&format!("{name}.crt")));
@@ -125,7 +126,8 @@ fn check_https(lab: &Lab) {
     assert_eq!(fetch_page(lab, "s1", "https://own.example").assert_code(0).text(), "minio");
 }
 
-/// By its name, wherever that leads.
+/// Checks that a site follows its backend by name when the container is recreated at a new address, and that it survives a
+/// reboot.
 fn follows_its_container(lab: &Lab) {
     let before = lab.container("wordpress").address;
     lab.ok(&["rm", "-f", "wordpress"]);
@@ -137,7 +139,8 @@ fn follows_its_container(lab: &Lab) {
     eventually(TIMEOUT, "it is there after a start", || fetch_page(lab, "s1", "https://safe.example").text() == "wordpress");
 }
 
-/// Nginx has read the new files, but the agent was told that it has not. The files after that are the old ones again.
+/// Checks a change where Nginx loads the new files although the agent sees the reload fail. Reverting to the old files must still
+/// reload Nginx.
 fn a_half_applied_change_can_be_reverted(lab: &Lab) {
     for agent_dies in [false, true] {
         lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);

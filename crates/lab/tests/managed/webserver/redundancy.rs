@@ -1,4 +1,4 @@
-//! A web server on several servers, with and without a floating IP.
+//! Tests a web server that runs on several servers, with and without a floating IP.
 
 use crate::{TIMEOUT, assert_rejected, certificate, cluster, curl, ok, start_backend};
 use lab::{Client, Lab, OUTSIDE, Requests, eventually};
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 const VIP: &str = "10.200.0.100";
 
-/// The page of a site at an address, by HTTPS with a certificate that curl has verified.
+/// Fetches a site's page from `address` over HTTPS, verifying its certificate.
 fn fetch_page(lab: &Lab, address: impl std::fmt::Display, host: &str) -> String {
     let root = crate::file(lab, "site.crt");
     curl(lab, &format!("--connect-timeout 1 --cacert {root} --resolve {host}:443:{address} https://{host}"))
@@ -18,7 +18,7 @@ fn holder(lab: &Lab) -> String {
     holders.as_array().unwrap().iter().filter_map(|server| server.as_str()).collect()
 }
 
-/// A cluster whose backend is on the manager's server, and the flags for a certificate of all sites.
+/// Starts a cluster with a backend on the manager's server. Also returns the flags for a certificate that covers all test sites.
 fn with_backend() -> (Lab, String) {
     let lab = cluster(3, &["nginx", "keepalived"]);
     start_backend(&lab, "run -d --name s1:a tiny");
@@ -86,7 +86,7 @@ fn servers_are_added_and_removed_without_losing_requests() {
             ("webserver add s1 --vip 10.200.0.101", 2, "2 to 8 different servers"),
         ],
     );
-    // Without a floating IP, the second server goes on alone, and can replace the lost one.
+    // Without a floating IP, the second server keeps serving when the first is killed, and the lost server can be removed.
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     assert_eq!(fetch_page(lab, lab.address("s3"), "a.example"), "a");
     eventually(TIMEOUT, "the name leads to the second only", || lab.dig("s1", "ws.internal").len() == 1);

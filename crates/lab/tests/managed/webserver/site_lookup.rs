@@ -1,4 +1,4 @@
-//! The `site` commands without the name of a web server.
+//! Tests the `site` commands when the web server's name is omitted.
 
 use crate::{assert_rejected, cluster, curl, ok, start_backend};
 use serde_json::json;

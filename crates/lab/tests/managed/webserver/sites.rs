@@ -1,4 +1,4 @@
-//! What sites of a web server can do beyond leading to a backend.
+//! Tests site features beyond plain proxying: paths, redirects, limits and passwords.
 
 use crate::{assert_rejected, cluster, curl, file, ok, start_backend, words};
 use lab::{Lab, OUTSIDE};

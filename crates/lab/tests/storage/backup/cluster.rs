@@ -1,4 +1,4 @@
-//! `roost restore` on bare servers.
+//! Tests `roost restore` of a whole cluster onto empty servers.
 
 use super::{backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes};
 use crate::{TIMEOUT, fails, ok, tree, volume_dir, words};
@@ -50,7 +50,7 @@ fn a_cluster_is_restored_with_only_the_passphrase() {
     restore_lost_manager(lab, &from);
     let from = restore_lost_server(lab, &from);
 
-    // Everything is lost, and the one new machine does not have the manager's address.
+    // Lose every server, and restore onto one machine that does not have the old manager's address.
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     run_on(lab, "s2", "down -y").assert_code(0);
     let out = run_on(lab, "s2", &format!("restore {from} --advertise 10.200.0.2")).assert_code(0);
@@ -71,7 +71,7 @@ fn restore_lost_manager(lab: &Lab, from: &str) {
     assert!(run_on(lab, "s1", &format!("restore {from}")).assert_code(4).stderr.contains("s2 still answers"));
     run_on(lab, "s1", &format!("restore {from} --server s1 --dry-run")).assert_code(2);
     assert_eq!(sh(lab, "s1", "ls -A /var/lib/roost").stdout, "");
-    // As a restore leaves it that was killed.
+    // Create the leftovers of a restore that was killed.
     sh(lab, "s1", "mkdir -p /var/lib/roost/restoring /var/lib/roost/agent/volumes/same");
     run_on(lab, "s1", &format!("restore {from} --server s1")).assert_code(0);
     assert_all_restored(lab, "s1");
@@ -80,7 +80,7 @@ fn restore_lost_manager(lab: &Lab, from: &str) {
     run_idle(lab, "s2:later", "--rm", "true");
 }
 
-/// Returns the arguments for the complete restore point.
+/// Restores the lost server s2, and returns the `restore` arguments that select the last complete restore point.
 fn restore_lost_server(lab: &Lab, from: &str) -> String {
     run_on(lab, "s2", "down -y").assert_code(0);
     fails(lab, "backup run cluster", 1, "is incomplete");

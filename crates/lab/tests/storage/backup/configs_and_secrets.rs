@@ -1,4 +1,4 @@
-//! Configs and secrets in a container's backup, and warnings about what it leaves out.
+//! Tests that a container's backup includes its configs and secrets, and warns about data that it omits.
 
 use super::{RESTIC, assert_prints, file, repository, run_idle, set_value, sh, wait_for_content, wait_for_volumes};
 use crate::{fails, ok};

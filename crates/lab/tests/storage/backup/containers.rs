@@ -1,4 +1,4 @@
-//! Containers and databases: consistency, hooks, and checks in throw-away copies.
+//! Tests backups of containers and databases: consistency, hooks, and checks in throw-away copies.
 
 use super::{assert_no_leftovers, backup_view, file, repository, restore_points, sh, wait_for_volumes};
 use crate::{TIMEOUT, fails, ok, script, volume_dir, words};
@@ -6,7 +6,8 @@ use lab::{Lab, eventually};
 use nix::{sys::signal, unistd::Pid};
 use std::fs;
 
-/// The program counts in its own files and in its volume. In a copy of one moment the two differ by one line at most.
+/// The Dockerfile of a program that appends lines to its writable layer and to its volume in turn. In a consistent copy the two
+/// counts differ by at most one.
 const IMAGE: &str = r#"FROM tiny
 LABEL roost.backup.before="touch /data/locked" roost.backup.after="rm -f /data/locked"
 CMD test -e /count || while :; do echo >> /count; echo >> /data/count; sleep 0.002; done & exec httpd -f -p 0.0.0.0:80 -h /www

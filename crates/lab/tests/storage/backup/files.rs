@@ -1,4 +1,4 @@
-//! Restores of single files and directories into a volume that is in use.
+//! Tests restoring single files and directories into a volume that is in use.
 
 use super::{assert_no_leftovers, assert_prints, file, repository, run_idle, sh, wait_for_content, wait_for_volumes};
 use crate::{fails, ok, script, volume_dir};
@@ -15,14 +15,14 @@ fn single_files_are_restored_and_overwrite_only_on_request() {
     ok(lab, &format!("backup add site --to {}", repository(lab)));
     script(lab, "exec site", "rm -r /srv/docs/old; echo edited > /srv/docs/kept; echo new > /srv/docs/new");
 
-    // The name is no pattern, so `ab` does not come with it.
+    // The path is not a glob pattern, so `ab` is not restored.
     ok(lab, "backup restore site --path /srv/docs/old/[a]*");
     let old = volume_dir(lab, "s1", "pages").join("docs/old");
     assert_eq!(script(lab, "exec site", "cat /srv/docs/old/*"), "one\n");
     assert_eq!([old.clone(), old.join("[a]*")].map(|path| fs::metadata(path).unwrap().uid()), [7, 7]);
     fails(lab, "backup restore site --path /srv/docs/kept", 4, "--replace");
     assert_prints(lab, "backup restore site --only volume/pages --path docs", &["left as they are (2)"]);
-    // The scratch directory is on another file system than the volume from here on.
+    // From here on, the scratch directory and the volume are on different file systems.
     sh(lab, "s1", "mount -t tmpfs -o size=64m other /var/lib/roost/agent/backups");
     ok(lab, "backup restore site --path /srv/docs/kept --to /srv/docs/earlier");
     wait_for_content(lab, "site", "/srv/docs/old/ab /srv/docs/kept /srv/docs/earlier", "two\nedited\nthree\n");

@@ -1,11 +1,11 @@
-//! Jobs as subjects of backups, and in the cluster's backup.
+//! Tests backing up and restoring jobs, on their own and as part of a cluster backup.
 
 use super::{assert_prints, repository, retry_until_ok, run_idle, set_value, wait_for_content, wait_for_volumes};
 use crate::{fails, ok, script, volume_dir, words};
 use lab::Lab;
 use std::fs;
 
-/// Each slot has the file that it wrote, and so runs on the server that has its volume.
+/// Asserts that each slot sees the file that it wrote, which shows that it runs on the server with its volume.
 #[track_caller]
 fn assert_slot_data(lab: &Lab, job: &str, texts: [&str; 2]) {
     for (slot, text) in (1..).zip(texts) {
@@ -18,7 +18,8 @@ fn assert_slot_data(lab: &Lab, job: &str, texts: [&str; 2]) {
     }
 }
 
-/// A job with a named and an anonymous volume on s2 and on s3. s1 has an unrelated volume of the same name.
+/// Starts a cluster with a job on s2 and s3 that has a named and an anonymous volume. s1 has an unrelated volume of the same
+/// name.
 fn cluster() -> Lab {
     let lab = Lab::with_tiny(3);
     set_value(&lab, "secret add key", "key-");
@@ -68,7 +69,7 @@ fn a_job_and_a_secret_are_restored_from_the_clusters_backup() {
     let emptied = lab.container("work/2").server.unwrap();
     assert_prints(lab, "backup run cluster", &[&format!("volume queue on {emptied} lost all")]);
 
-    // The new cluster has no s3, and other keys.
+    // The new cluster has no server s3, and different secret keys.
     let (new, point) = (&Lab::up(2), super::restore_points(lab, "cluster").remove(0).id);
     ok(new, &format!("backup add cluster --paused --to {to}"));
     ok(new, &format!("backup restore cluster --point {point} --only secret/key"));

@@ -1,4 +1,5 @@
-//! Tests of `make test-long`: S3 against moto, shared volumes, and figures beside restic alone.
+//! Slow backup tests for `make test-long`: S3 against the moto emulator, shared volumes, and a timing comparison with plain
+//! restic.
 
 use super::{backup_view, file, run_idle, sh, wait_for_volumes, with_passphrase};
 use crate::{TIMEOUT, ok, tree, volume_dir, words};
@@ -36,7 +37,7 @@ fn a_bucket_is_a_repository() {
     assert_eq!(tree::describe(&volume_dir(lab, "s1", "back")), tree::describe(&volume_dir(lab, "s1", "data")));
 }
 
-/// `ROOST_FILES` sets another number than a million.
+/// Compares backup times with plain restic. `ROOST_FILES` overrides the default of one million files.
 #[test]
 #[ignore = "long: saves and restores a million files"]
 fn many_small_files_compared_with_plain_restic() {

@@ -1,4 +1,4 @@
-//! Backups, with Debian's restic.
+//! Tests of backups, using Debian's restic.
 
 mod cluster;
 mod configs_and_secrets;
@@ -20,7 +20,7 @@ fn file(lab: &Lab, name: &str) -> String {
     lab.files().join(name).display().to_string()
 }
 
-/// Runs a script on a server, in the lab's folder.
+/// Runs a script on a server, in the lab's directory.
 #[track_caller]
 fn sh(lab: &Lab, server: &str, script: &str) -> Output {
     lab.exec_on(server, &["sh", "-ec", &format!("cd \"$0\"\n{script}"), &file(lab, "")])
@@ -29,19 +29,20 @@ fn sh(lab: &Lab, server: &str, script: &str) -> Output {
         .assert_code(0)
 }
 
-/// A repository's location, followed by the flag for its passphrase.
+/// Returns `location` followed by the `--passphrase-file` flag, after writing the passphrase file.
 fn with_passphrase(lab: &Lab, location: &str) -> String {
     fs::write(file(lab, "passphrase"), PASSPHRASE).unwrap();
     format!("{location} --passphrase-file {}", file(lab, "passphrase"))
 }
 
-/// An empty repository whose key has the least scrypt cost. With restic's own, every call would spend half a second on the key.
+/// Creates an empty repository and returns its location and passphrase flag. Its key has the lowest scrypt cost, because restic's
+/// default would add half a second to every call.
 fn repository(lab: &Lab) -> String {
     sh(lab, OUTSIDE, concat!("cp -r ", env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository ."));
     with_passphrase(lab, &file(lab, "repository"))
 }
 
-/// restic alone, on that repository.
+/// The command line that runs restic directly on the test repository.
 const RESTIC: &str = "restic --no-cache --quiet -r repository -p passphrase";
 
 fn backup_view(lab: &Lab, name: &str) -> BackupView {
@@ -53,7 +54,7 @@ fn restore_points(lab: &Lab, name: &str) -> Vec<Point> {
     lab.get(&["backup", "points", name])
 }
 
-/// Starts a container that writes nothing by itself, and runs a script in it.
+/// Starts an idle container and runs the script `then` in it.
 fn run_idle(lab: &Lab, name: &str, flags: &str, then: &str) {
     ok(lab, &format!("run -d --stop-timeout 0 --name {name} {flags} tiny /bin/sleep 3000"));
     script(lab, &format!("exec {name}"), then);
@@ -73,7 +74,7 @@ fn assert_no_leftovers(lab: &Lab, server: &str) {
     });
 }
 
-/// Runs a line that must exit with 0 and say all of these. Returns what it said.
+/// Runs a command line and asserts that it exits with 0 and prints all `phrases` to standard error, which it returns.
 #[track_caller]
 fn assert_prints(lab: &Lab, line: &str, phrases: &[&str]) -> String {
     let out = ok(lab, line);
@@ -81,7 +82,7 @@ fn assert_prints(lab: &Lab, line: &str, phrases: &[&str]) -> String {
     out.stderr
 }
 
-/// Runs each line until it succeeds. A volume or config is in use for a moment after its container was removed.
+/// Retries each command line until it succeeds, because a volume or config stays in use briefly after its container is removed.
 #[track_caller]
 fn retry_until_ok(lab: &Lab, lines: &[&str]) {
     for line in lines {
@@ -89,7 +90,7 @@ fn retry_until_ok(lab: &Lab, lines: &[&str]) {
     }
 }
 
-/// Runs `config add`, `secret set` or the like with a value.
+/// Runs a command such as `config add` or `secret set`, with `value` on standard input.
 #[track_caller]
 fn set_value(lab: &Lab, line: &str, value: &str) {
     lab.command(&words(&format!("{line} -"))).stdin(value).run().assert_code(0);

@@ -1,4 +1,4 @@
-//! Retention by age, and restore points that are held because a volume lost its data.
+//! Tests retention by age, and restore points that are held because a volume lost its data.
 
 use super::{
     RESTIC, assert_prints, backup_view, repository, restore_points, retry_until_ok, run_idle, sh, wait_for_content,
@@ -47,7 +47,7 @@ fn the_last_point_with_data_outlives_an_emptied_or_replaced_volume() {
     assert!(restore_points(lab, "shop").iter().all(|point| point.id != last));
 }
 
-/// The times of earlier runs. They cross the ends of weeks, months and a year.
+/// The times of simulated earlier backups. They cross week, month and year boundaries.
 const TIMES: [&str; 8] = [
     "2020-10-05 08:00:00",
     "2020-11-30 23:59:00",
@@ -71,7 +71,7 @@ fn points_of_an_earlier_release_expire_as_restic_would_expire_them_and_are_held_
     wait_for_volumes(lab, 1);
     ok(lab, &format!("backup add data --keep 1 --prove-every 1d --to {}", repository(lab)));
     let first = restore_points(lab, "data").remove(0);
-    // Earlier releases wrote only these tags.
+    // Save restic snapshots in the format of earlier releases, which wrote only these tags.
     let mut lines = vec![format!("{RESTIC} restore latest --target copy")];
     for time in TIMES {
         let tags = first.series.tags(Timestamp::parse(&format!("{time}Z")).unwrap()).join(",");
@@ -90,7 +90,7 @@ fn points_of_an_earlier_release_expire_as_restic_would_expire_them_and_are_held_
     assert_eq!(kept.iter().map(|point| point.id.clone()).collect::<BTreeSet<_>>(), expected);
     assert_eq!(kept.len(), 6);
 
-    // Only snapshots without the new tags have the data now.
+    // Forget the points that have the new tags, so that only old-format snapshots still have the data.
     sh(lab, "s1", &format!("{RESTIC} forget {} {}", first.id, newest.id));
     fs::remove_file(volume_dir(lab, "s1", "data").join("file")).unwrap();
     ok(lab, "backup set data --keep-daily 0 --keep-weekly 0 --keep-monthly 0");

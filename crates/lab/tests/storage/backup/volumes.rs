@@ -1,4 +1,4 @@
-//! A volume's backup, and what can happen to its repository.
+//! Tests backing up a volume, and repositories that are shared, damaged, missing, full or reached over SFTP.
 
 use super::{
     PASSPHRASE, RESTIC, assert_no_leftovers, backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes,
@@ -66,7 +66,8 @@ fn check_round_trip(lab: &Lab, to: &str) {
     assert_eq!(tree::describe(&data), before);
 }
 
-/// Two backups and a stranger share the repository, and a killed restic has left its lock there.
+/// Checks retention when two backups and an unrelated restic snapshot share the repository, and a killed restic has left its lock
+/// there.
 fn check_retention(lab: &Lab, to: &str) {
     let killed =
         format!("mkfifo input; {RESTIC} backup --stdin <> input & until ls repository/locks | grep -qv tmp; do sleep 0.05; done");

@@ -1,4 +1,4 @@
-//! `cp`, `clone`, `--volumes-from` and `snapshot restore` treat the data of lone containers as the user expects, or say otherwise.
+//! Tests that `cp`, `clone`, `--volumes-from` and `snapshot restore` either keep a standalone container's data or warn the user.
 
 use super::{IDLE, assert_prints, build, read_marks, write_marks};
 use crate::{fails, ok, script};

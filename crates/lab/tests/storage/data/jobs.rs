@@ -1,4 +1,4 @@
-//! The instances of a job keep their data through upgrades, replacements, scaling and deletion.
+//! Tests that a job's instances keep their data through upgrades, replacements, scaling and deletion.
 
 use super::{IDLE, assert_prints, build, read_marks, write_marks};
 use crate::{TIMEOUT, fails, ok, script};
@@ -20,7 +20,7 @@ fn an_instance_keeps_every_kind_of_data() {
             "after {after}"
         );
     };
-    // The tag moves to an image that declares the parent directory instead, so the old image has no name any more.
+    // Move the tag to an image that declares the parent directory as its volume. This leaves the old image untagged.
     build(&lab, "db", "VOLUME /srv");
     for line in ["job upgrade db --monitor 0 --parallel 2", "job rollback db"] {
         ok(&lab, line);
@@ -66,7 +66,7 @@ fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
     assert_prints(&lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), "the data of volume many is on s1, s2");
     ok(&lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
     assert_eq!(read_marks(&lab, "pair/1", "/v /l"), "s2 s2");
-    // A job of another name takes over each slot's data too.
+    // A job with a different name also takes over each slot's data.
     ok(&lab, &format!("job add tiny 3 --name old --per-server 1 -v own:/v {IDLE}"));
     (1..=3).for_each(|slot| write_marks(&lab, &format!("old/{slot}"), "/v", &slot.to_string()));
     ok(&lab, "job delete old");

@@ -1,30 +1,30 @@
-//! Random sequences of commands on containers and jobs with marked data. After each command every mark is still there, unless the
-//! command said that it would not be. `ROOST_DATA_SEED` repeats a sequence.
+//! Runs random sequences of commands on containers and jobs whose data directories hold marker files. After each command every
+//! marker must still exist, unless the command warned of its loss. Set `ROOST_DATA_SEED` to repeat a sequence.
 
 use super::{IDLE, build, read_marks, write_marks};
 use crate::{ok, script};
 use lab::{Lab, Output, Rng, command_line::words};
 use std::{collections::BTreeMap, fs};
 
-/// The directories with data: a named volume, `-v /path`, the image's `VOLUME`, and a directory of the server.
+/// One mount point for each kind of data: a named volume, `-v /path`, the image's `VOLUME`, and a bind mount.
 const DIRECTORIES: [&str; 4] = ["/named", "/anonymous", "/declared", "/host"];
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
-/// Most containers, and most jobs, at a time.
+/// The maximum number of containers at any time. The same limit applies separately to jobs.
 const WORKLOADS_MAX: usize = 3;
 
-/// The mark that each directory of one container or slot has to have.
+/// The expected marker text for each data directory of one container or slot.
 type Marks = BTreeMap<&'static str, String>;
 
-/// A container or a job, and what the test expects of it.
+/// A container or job, with the markers that the test expects it to have.
 #[derive(Clone)]
 struct Workload {
     name: String,
-    /// The name in its volume and in its directory of the server.
+    /// The name used for its named volume and for its bind-mounted directory.
     volume: String,
     directories: Vec<&'static str>,
-    /// One entry for a container. A job has one for each slot that it ever had.
+    /// The expected markers: one entry for a container, or one for each slot that a job has ever had.
     marks: Vec<Marks>,
-    /// The instances that run.
+    /// The number of running instances.
     count: usize,
     is_job: bool,
 }
@@ -34,7 +34,7 @@ impl Workload {
         if self.is_job { format!("{}/{}", self.name, index + 1) } else { self.name.clone() }
     }
 
-    /// The line that creates it. `verb` is `run -d` or `create` for a container.
+    /// Returns the command line that creates this workload. For a container, `verb` is `run -d` or `create`.
     fn create_line(&self, verb: &str) -> String {
         let Self { name, volume, count, .. } = self;
         let flag = |directory: &&str| match *directory {
@@ -56,7 +56,7 @@ struct Scenario {
     lab: Lab,
     rng: Rng,
     workloads: Vec<Workload>,
-    /// Makes names and marks unique.
+    /// A counter that makes names and markers unique.
     serial: u32,
 }
 
@@ -110,7 +110,7 @@ impl Scenario {
         }
     }
 
-    /// Compares all marks, and writes new ones so that stale data cannot pass for the present data.
+    /// Checks all markers, then writes new ones so that stale data cannot be mistaken for current data.
     fn check(&mut self) {
         for at in 0..self.workloads.len() {
             for index in 0..self.workloads[at].count {
@@ -137,7 +137,7 @@ impl Scenario {
         one.marks[index] = one.directories.iter().map(|directory| (*directory, text.clone())).collect();
     }
 
-    /// Adds a job, or a container into which `cp` puts the first marks before it starts.
+    /// Adds a random job or container. A container gets its first markers through `cp` before it starts.
     fn add(&mut self, is_job: bool) {
         let (name, chosen) = (self.unique(if is_job { "job" } else { "box" }), 1 + self.random_below(15));
         let directories = DIRECTORIES.into_iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1).map(|(_, path)| path);
@@ -171,7 +171,8 @@ impl Scenario {
         self.ok(&format!("undrain {server}"));
     }
 
-    /// The clone has the original's marks. What it writes must not reach the original, which the next check verifies.
+    /// Clones a workload, checks the clone's markers, overwrites them and removes the clone. The next `check` verifies that the
+    /// original was not affected.
     fn clone_and_remove(&mut self, at: usize) {
         let (one, name, server) = (self.workloads[at].clone(), self.unique("twin"), *self.rng.choose(&SERVERS));
         let place = if one.is_job { name.clone() } else { format!("{server}:{name}") };
@@ -224,7 +225,7 @@ impl Scenario {
         self.workloads[at].name = name;
     }
 
-    /// A container with a directory of its server is not moved.
+    /// Moves a container to a random server. The move may be rejected only because of a bind mount.
     fn relocate(&mut self, at: usize) {
         let line = format!("move {} {}", self.workloads[at].name, self.rng.choose(&SERVERS));
         eprintln!("roost {line}");
@@ -238,7 +239,8 @@ impl Scenario {
         self.workloads[at].marks[0].retain(|directory, _| !removed.stderr.contains(directory));
     }
 
-    /// After a restore each directory has the older mark, or the command has said that it was not restored.
+    /// Takes and restores a snapshot. Each directory must then have its older marker, unless the command reported that it was not
+    /// restored.
     fn restore(&mut self, at: usize) {
         let (before, snapshot, flag) = (self.workloads[at].clone(), self.unique("snap"), *self.rng.choose(&["", "--volumes"]));
         self.ok(&format!("snapshot {} {snapshot} {flag}", before.name));

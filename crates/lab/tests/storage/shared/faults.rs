@@ -1,4 +1,4 @@
-//! Servers, daemons and mounts fail under a writer that says which writes were acknowledged.
+//! Injects server, daemon and mount failures while a writer logs each acknowledged write.
 
 use super::{POOLS, cluster, daemons, health, is_healthy, part, parts, run_on, wait_for_health};
 use crate::{TIMEOUT, fails, ok, script, words};
@@ -26,7 +26,7 @@ pub fn wait_for_writes(lab: &Lab, source: &str) {
     wait_for_health(lab, source, |_| acknowledged(lab, source).len() > before + 1);
 }
 
-/// Reads on another server than the writer's, past that one's caches.
+/// Asserts that every acknowledged write exists. It reads on `server`, not on the writer's server, to bypass the writer's caches.
 #[track_caller]
 pub fn assert_nothing_lost(lab: &Lab, source: &str, server: &str) {
     let all = acknowledged(lab, source);
@@ -40,7 +40,8 @@ pub fn fault(lab: &Lab, verb: &str, server: &str) {
     lab.sandbox(&[verb, server]).run().assert_code(0);
 }
 
-/// Each of these commands ends only when the agent has reported.
+/// Starts and removes an unrelated container. This shows that the agent still responds, because both commands wait for its
+/// report.
 pub fn assert_agent_responds(lab: &Lab) {
     let took = ["run -d --name other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).elapsed);
     eprintln!("another container was started and removed in {took:?}");
@@ -57,7 +58,7 @@ fn assert_no_split_brain(lab: &Lab) {
     assert_eq!(info.stdout.matches("in split-brain: 0\n").count(), health(lab, "gl").parts.len(), "{info}");
 }
 
-/// A FUSE client crashes, and somebody unmounts a pool. The next agent mounts both again, and restarts the writers.
+/// Kills one pool's FUSE client and unmounts the other pool. The restarted agent must mount both again and restart the writers.
 fn check_lost_mounts(lab: &Lab) {
     let pids = |server| daemons(lab, server).iter().map(|daemon| daemon.pid).collect::<BTreeSet<_>>();
     let before = pids("s3");
@@ -71,7 +72,7 @@ fn check_lost_mounts(lab: &Lab) {
     assert_eq!(pids("s3"), before, "daemons outlive their agent");
 }
 
-/// A client that leaves ends the worker, also one that hangs.
+/// Checks that `cp` on a shared volume uses a worker process, which is killed when the client disconnects, even if it hangs.
 fn copies_go_through_a_worker(lab: &Lab) {
     let back = lab.files().join("back");
     ok(lab, "cp /bin/busybox moo-writer:/v/program");
@@ -82,14 +83,14 @@ fn copies_go_through_a_worker(lab: &Lab) {
     let mut unread = std::process::Command::new("sh");
     unread.args(["-c", "mkfifo pipe; exec $0 cp moo-writer:/v/program - 1<>pipe"]).arg(lab::binary()).current_dir(lab.files());
     let copy = lab::TestCommand::new(unread).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
-    // Stopped, it makes as little progress as on a pool that hangs.
+    // Stop the worker to simulate a hung pool.
     lab::eventually_some(TIMEOUT, "a worker copies", || lab.roost_process("s1", "cp-worker")).signal(Signal::SIGSTOP);
     drop(copy);
     eventually(TIMEOUT, "the worker is gone", || lab.roost_process("s1", "cp-worker").is_none());
     ok(lab, "exec moo-writer rm /v/program");
 }
 
-/// s2 has a brick and the master of MooseFS.
+/// Checks the loss of s2, which has a GlusterFS brick and the MooseFS master.
 pub fn check_server_loss(lab: &Lab) {
     POOLS.into_iter().for_each(|pool| start_writer(lab, pool));
     copies_go_through_a_worker(lab);
@@ -125,7 +126,7 @@ pub fn check_server_loss(lab: &Lab) {
     for pool in POOLS {
         wait_for_writes(lab, pool);
         assert_nothing_lost(lab, pool, "s4");
-        // On a server that had mounted the volume before the pool changed.
+        // The volume still works on a server that had mounted it before the pool changed.
         ok(lab, &format!("run --rm --server s1 -v {pool}-log:/v tiny -- /bin/true"));
     }
     assert_no_split_brain(lab);
@@ -202,7 +203,7 @@ fn disks_are_missing_after_a_reboot(lab: &Lab) {
     }
 }
 
-/// Quorum prevents split brain, so it is forged on the bricks: each blames the others.
+/// Forges a split brain by making each brick blame the others, because quorum prevents a real one.
 fn forge_split_brain(lab: &Lab) {
     run_on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").assert_code(0);
     let bricks = ["s2", "s3", "s4"].map(|server| lab.files().join(format!("gl-{server}/brick")));

@@ -1,4 +1,4 @@
-//! Wrong input, full disks and hostile containers.
+//! Checks that shares and pools reject invalid input and full disks, and resist hostile containers.
 
 use super::{part, parts, run_on};
 use crate::{TIMEOUT, fails, ok, words};
@@ -49,7 +49,8 @@ pub fn check_invalid_input(lab: &Lab) {
     assert_eq!(ok(lab, "pool list -q").stdout, "gl\nmoo\n");
 }
 
-/// A container with the whole share can put a link in the place of a volume. The server follows it neither to mount nor to delete.
+/// A container that mounts the whole share can replace a volume with a symbolic link. Checks that the server follows the link
+/// neither to mount nor to delete.
 pub fn check_planted_links(lab: &Lab) {
     ok(lab, "volume add inner --source media");
     let (inner, secret) = (lab.files().join("media/.volumes/inner"), lab.files().join("used"));

@@ -1,4 +1,4 @@
-//! Shares with the kernel's NFS client and server, in a virtual machine.
+//! Tests shares with the kernel's NFS client and server, in a virtual machine.
 
 use super::{
     check_driver,
@@ -55,7 +55,7 @@ fn run_in_vm() {
 }
 
 fn check_kernel_server(lab: &Lab) {
-    // An overlay cannot even be the root that NFS 4 clients walk through.
+    // Set `rootdir`, because an overlay cannot serve even as the NFS 4 pseudo-root that clients traverse.
     let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /etc/exports.d /srv/srv /srv/docs && mount --bind /srv /srv/srv &&
         mount -t nfsd nfsd /proc/fs/nfsd && exportfs -r && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2";
     run_on(lab, "s2", "busybox modprobe nfsd").assert_code(0);

@@ -1,4 +1,5 @@
-//! Shares and pools on the real nfs-ganesha, GlusterFS and MooseFS. s1 is the manager and a client; the data is on s2 to s4.
+//! Tests shares and pools on the real nfs-ganesha, GlusterFS and MooseFS. s1 is the manager and a client, and the data is on s2
+//! to s4.
 
 mod faults;
 mod invalid_input;
@@ -14,7 +15,7 @@ use std::{fs, time::Duration};
 
 const POOLS: [&str; 2] = ["gl", "moo"];
 
-/// All servers of a sandbox see the same disk, so each part has a directory of its own.
+/// Returns a pool part as `server:path`. All servers of a sandbox see the same disk, so each part needs its own directory.
 fn part(lab: &Lab, server: &str, name: &str) -> String {
     format!("{server}:{}/{name}-{server}", lab.files().display())
 }
@@ -83,13 +84,14 @@ fn daemons(lab: &Lab, server: &str) -> Vec<lab::Process> {
     lab.processes(server).into_iter().filter(|process| process.argv.first().is_some_and(is_ours)).collect()
 }
 
-/// The volume's own path is an absolute link, which would lead out of the server.
+/// Returns the host path of a shared volume's data on a server. The volume's own path is an absolute symbolic link, which would
+/// otherwise resolve against the host's root.
 fn data_dir(lab: &Lab, server: &str, name: &str) -> std::path::PathBuf {
     let target = volume_dir(lab, server, name).components().as_path().read_link().unwrap();
     format!("/proc/{}/root{}", lab.init_pid(server), target.display()).into()
 }
 
-/// What every shared driver does, between two servers.
+/// Checks the behaviour that all shared drivers have in common, writing on one server and reading on another.
 fn check_driver(lab: &Lab, source: &str, [first, second]: [&str; 2]) {
     let size = if source == "moo" { " --size 256M" } else { "" };
     ok(lab, &format!("volume add v --source {source} --owner 1000:1000 --mode 0750{size}"));
@@ -121,7 +123,8 @@ fn check_driver(lab: &Lab, source: &str, [first, second]: [&str; 2]) {
     eventually(TIMEOUT, "no server has it", || !ok(lab, "volume list -q").stdout.lines().any(|name| name == "v"));
 }
 
-/// Without times, since the trees were not made at once, and without block counts, which MooseFS derives from the length.
+/// Describes a tree for comparison. Omits times, because the trees were created at different moments, and sparseness, because
+/// MooseFS derives block counts from the file's length.
 fn comparable_tree(top: &std::path::Path) -> Vec<String> {
     let cut = |line: &String| {
         let (before, rest) = line.split_once("SystemTime").unwrap();
@@ -153,7 +156,7 @@ fn check_sharing(lab: &Lab) {
     assert!(reads("s4"));
 }
 
-/// Only root on a server reaches the daemons, also after a firewall's reload.
+/// Checks that only root on a cluster server can reach the storage daemons, even after the firewall has been flushed.
 fn check_firewall(lab: &Lab) {
     let master = lab.json(&words("pool show moo"))["spec"]["master"]["clients"].clone();
     let on_s3 = ["gl", "moo", "media"]

@@ -1,15 +1,16 @@
-//! Pods that accept TCP connections only from some addresses. Pure.
+//! Rules for pods that accept TCP connections only from certain addresses. This module does no I/O.
 //!
-//! The rules are in the bridge's table, which sees frames of neighbours on the same bridge as well as routed ones. It tracks no
-//! connections, so it drops the packet that opens one.
+//! The rules are in the bridge table, which sees frames from pods on the same bridge as well as routed ones. That table has no
+//! connection tracking, so it drops the SYN packet.
 
 use ipnet::Ipv4Net;
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
-/// Each such pod with the addresses that it admits.
+/// The allowed source subnets of each restricted pod, by the pod's address.
 pub type Fences = BTreeMap<Ipv4Addr, Vec<Ipv4Net>>;
 
-/// The transaction that leads from `old` to `new`. Without fences there is no chain, and no packet pays for one.
+/// Renders the transaction that turns `old` into `new`. Without restricted pods the chain is deleted, so that it adds no cost per
+/// packet.
 pub fn changes(old: &Fences, new: &Fences) -> String {
     if old == new {
         return String::new();

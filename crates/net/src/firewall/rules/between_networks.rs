@@ -1,9 +1,10 @@
-//! Who connects to whom from one network to another. Pure.
+//! Rules that allow or deny connections between networks. This module does no I/O.
 
 use api::{network::dataplane::CrossNetworkRule, spec::Protocol};
 use std::collections::BTreeSet;
 
-/// What [`elements`] fills, and the chain of `deny` rules. That chain also sees open connections and those to virtual addresses.
+/// The definitions of the sets that [`elements`] fills, and the chain for `deny` rules. That chain also applies to established
+/// connections and to those to virtual addresses.
 pub const SETS: &str = "  set allowed { type ipv4_addr . ipv4_addr; flags interval; }
   set allowed_ports { type ipv4_addr . ipv4_addr . inet_proto . inet_service; flags interval; }
   set denied { type ipv4_addr . ipv4_addr; flags interval; }
@@ -14,8 +15,8 @@ pub const SETS: &str = "  set allowed { type ipv4_addr . ipv4_addr; flags interv
   }
 ";
 
-/// Rules for what is forwarded. Answers may come another way than what they answer went, so a server that sees only these knows no
-/// connection: what begins none is let back, also when the other direction is denied.
+/// The rules for forwarded packets. Replies may take another path than their requests, so a server that sees only the replies has
+/// no conntrack entry. Packets that do not open a connection are therefore allowed back, even if that direction is denied.
 pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr @allowed accept
     tcp flags & (syn | ack) != syn ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
     jump denials
@@ -25,13 +26,13 @@ pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr 
     meta l4proto udp ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
 ";
 
-/// Pairs of networks that meet, both ways: who crosses keeps its address.
+/// Returns the pairs of networks with an allow rule, in both directions. Traffic between them is not masqueraded.
 pub fn crossed(crossings: &BTreeSet<CrossNetworkRule>) -> BTreeSet<String> {
     let allowed = crossings.iter().filter(|one| one.allowed);
     allowed.flat_map(|one| [format!("{} . {}", one.from, one.to), format!("{} . {}", one.to, one.from)]).collect()
 }
 
-/// Elements of the sets.
+/// Returns the name and elements of each set of allowed and denied traffic.
 pub fn elements(crossings: &BTreeSet<CrossNetworkRule>) -> Vec<(&'static str, BTreeSet<String>)> {
     let text = |one: &CrossNetworkRule| {
         let pair = format!("{} . {}", one.from, one.to);

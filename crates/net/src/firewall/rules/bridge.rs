@@ -1,20 +1,19 @@
-//! What pods may say on the bridge: what comes from themselves, and nothing else. Pure.
+//! Anti-spoofing rules on the bridge: a pod may send only from its own addresses. This module does no I/O.
 //!
-//! A pod's link address follows from its address, so that all the pairs there can be are known beforehand, and starting a pod changes no
-//! rule. Which of them a port may use is the bridge's own matter (see [`crate::pods`]): it takes a frame from a port only if the link
-//! address it comes from is that port's.
+//! A pod's MAC address is derived from its IP address. All valid pairs are therefore known in advance, and starting a pod changes
+//! no rule. The bridge itself ensures that each port uses only its own MAC address (see [`crate::pods`]).
 
 use crate::identifiers::address_mac;
 use ipnet::Ipv4Net;
 use std::{fmt::Write as _, net::Ipv4Addr};
 
-/// Takes the table away, whether it is there or not.
+/// The transaction that deletes the bridge table, whether or not it exists.
 pub const CLEAR: &str = "add table bridge roost\ndelete table bridge roost\n";
 
-/// The transaction that puts the table in place of whatever was there.
+/// Renders the transaction that replaces the bridge table.
 ///
-/// Whatever is no IPv4 with the sender's own address, nor a word of ARP about it, is dropped: so nobody poses as the gateway or as a
-/// neighbour. Networks with IPv6 add rules of their own.
+/// The table accepts only IPv4 and ARP with the sender's own address, so that a pod cannot impersonate the gateway or a
+/// neighbour. Networks with IPv6 add their own rules.
 pub fn render(subnet: Ipv4Net, gateway: Ipv4Addr) -> String {
     let mut pods = String::new();
     for address in subnet.hosts().filter(|address| *address != gateway) {
@@ -41,7 +40,7 @@ pub fn render(subnet: Ipv4Net, gateway: Ipv4Addr) -> String {
     )
 }
 
-/// The link address of an address, and itself.
+/// Formats an address and its derived MAC address as an nft set element.
 pub fn pair(address: Ipv4Addr) -> String {
     format!("{} . {address}", address_mac(address).map(|byte| format!("{byte:02x}")).join(":"))
 }

@@ -1,4 +1,5 @@
-//! Rules of a tunnel that goes by encrypted links: nothing of it is taken or sent otherwise, whatever becomes of these links. Pure.
+//! Rules for a VXLAN tunnel that runs over WireGuard. They ensure that its packets are never sent or accepted unencrypted, even
+//! if the WireGuard interface fails. This module does no I/O.
 
 use super::TableConfig;
 use api::network::dataplane::{TUNNEL_RANGE, WIREGUARD_INTERFACE};
@@ -11,9 +12,10 @@ pub(super) fn relayed() -> String {
 }
 
 impl TableConfig {
-    /// `sealed` drops packets of the tunnel that came in plain text. Others' tunnels have the same port, so the network's number decides: it
-    /// is behind the header of UDP and a word of flags (RFC 7348, section 5). `seal` keeps the tunnel from sending where no link leads, and
-    /// nobody but servers sends there.
+    /// Renders the chains that keep the tunnel encrypted. `sealed` drops tunnel packets that arrive unencrypted. Other VXLAN
+    /// tunnels use the same port, so it matches the VNI, which follows the UDP header and a word of flags (RFC 7348, section 5).
+    /// `seal` stops the tunnel from sending through any other interface, and the last chain lets only servers send to the
+    /// tunnel's addresses.
     pub(super) fn encrypted_tunnel_chains(&self) -> String {
         let (Some(vni), port) = (self.encrypted_vni, self.tunnel_port) else { return String::new() };
         let relayed = relayed();

@@ -1,4 +1,4 @@
-//! Rules for IPv6, which do what those of IPv4 do. They are in the tables only while a network here has IPv6. Pure.
+//! The IPv6 counterparts of the IPv4 rules. They are in the tables only while a local network has IPv6. This module does no I/O.
 
 use super::{Ruleset, TableConfig};
 use crate::identifiers::address_mac;
@@ -12,8 +12,8 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, fmt::Write as _, net::Ipv4Addr};
 
-/// A pod sends only from its own addresses, is no router, and advertises only itself as a neighbour. `@th,160,32` are the last 32 bits of
-/// an advertisement's target, for which nft has no name before 1.0.9.
+/// The bridge rules for IPv6. A pod may send only from its own addresses, may not act as a router, and may advertise only itself
+/// as a neighbour. `@th,160,32` is the last 32 bits of an advertisement's target, for which nft has no name before 1.0.9.
 pub const BRIDGE: &str = "table bridge roost {
   set pods6 { type ether_addr . ipv6_addr; }
   set targets6 { typeof ether saddr . @th,160,32; }
@@ -27,14 +27,14 @@ pub const BRIDGE: &str = "table bridge roost {
 insert rule bridge roost pod ether type ip6 goto pod6
 ";
 
-/// The changes to the addresses that each MAC address may use.
+/// Renders the changes to the sets of IPv6 addresses that each MAC address may use.
 pub fn pairs(old: Option<&Ruleset>, new: &Ruleset) -> String {
     let (old, new) = (old.map(subnets).unwrap_or_default(), subnets(new));
     let mac = |address| address_mac(address).map(|byte| format!("{byte:02x}")).join(":");
     let mut out = String::new();
     for (verb, from, but) in [("delete", &old, &new), ("add", &new, &old)] {
         for (subnet, prefix) in from.difference(but) {
-            // The first is the bridge's own.
+            // Skip the first address, which belongs to the bridge.
             let list = |text: &dyn Fn(Ipv4Addr) -> String| subnet.hosts().skip(1).map(text).collect::<Vec<_>>().join(", ");
             let sources = list(&|pod| format!("{0} . {1}, {0} . {2}", mac(pod), prefix.address(pod), LINK_LOCAL.address(pod)));
             let targets = list(&|pod| format!("{} . {:#x}", mac(pod), u32::from(pod)));
@@ -50,7 +50,7 @@ fn subnets(rules: &Ruleset) -> BTreeSet<(Ipv4Net, Prefix)> {
     rules.segments.iter().chain([&first]).filter_map(|(range, subnet)| Some((*subnet, *rules.ipv6.get(range)?))).collect()
 }
 
-/// Elements of the sets. A rule holds for IPv6 when both of its networks have it.
+/// Returns the name and elements of each IPv6 set. A rule between networks applies to IPv6 if both networks have it.
 pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     if !rules.fixed.ipv6 {
         return Vec::new();
@@ -90,8 +90,8 @@ const SETS: &str = "  set peers6 { type ipv6_addr; }
   set denied_udp6 { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
 ";
 
-/// As [`super::crossings::CHAIN`]. Each protocol has its own sets: nft 1.0.6 cannot look up `meta l4proto` beside ranges, and an extension
-/// header would get past `ip6 nexthdr`.
+/// The IPv6 counterpart of [`super::crossings::CHAIN`]. Each protocol has its own sets, because nft 1.0.6 cannot look up
+/// `meta l4proto` together with ranges, and an extension header would bypass `ip6 nexthdr`.
 const CROSSINGS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
     tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr . tcp sport @allowed_tcp6 accept
     jump denials6
@@ -103,13 +103,14 @@ const CROSSINGS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 sadd
 ";
 
 impl TableConfig {
-    /// Matches the IPv6 packets that cannot come from a pod.
+    /// Returns an nft match for IPv6 packets that cannot come from a pod.
     pub(super) fn foreign6(&self) -> String {
         if self.ipv6 { format!("ip6 saddr != @networks6 ip6 saddr != {LINK_LOCAL}") } else { "meta nfproto ipv6".to_owned() }
     }
 
-    /// The counterparts of `fence`, `shield`, `apart` and `hide`. With `br_netfilter`, neighbour discovery between the ports of a bridge passes
-    /// the forward and postrouting hooks too, so link-local and multicast packets are let through: the kernel routes neither.
+    /// Renders the IPv6 counterparts of the chains `fence`, `shield`, `apart` and `hide`. With `br_netfilter`, neighbour
+    /// discovery between bridge ports also passes the forward and postrouting hooks. Link-local and multicast packets are
+    /// therefore accepted, which is safe because the kernel routes neither.
     pub(super) fn ipv6(&self) -> String {
         if !self.ipv6 {
             return String::new();

@@ -1,6 +1,7 @@
-//! Rules for containers on a physical LAN. Pure.
+//! Rules for containers on a physical LAN. This module does no I/O.
 //!
-//! On the server they match only the veth pairs to these containers, never addresses of the LAN: the servers may have such addresses too.
+//! On the server, the rules match only the veth pairs to these containers. They never match LAN addresses, because the servers
+//! may have such addresses too.
 
 use super::TableConfig;
 use crate::{
@@ -11,9 +12,9 @@ use api::network::dataplane::VXLAN_PORT;
 use ipnet::Ipv4Net;
 
 impl TableConfig {
-    /// The veth pair leads to the server and its published ports, and no further. What the server sends by it has the server's gateway address
-    /// as its source, so that the answer comes back the same way. Other interfaces of this prefix are ports of bridges, which these hooks do
-    /// not see.
+    /// Renders the chains for the veth pairs of LAN containers, which may reach only the server and its published ports. The
+    /// server's packets get its gateway address as their source, so that replies return through the pair. Other interfaces with
+    /// the same prefix are bridge ports, which these hooks do not see.
     pub(super) fn lan(&self) -> String {
         if !self.lan {
             return String::new();
@@ -51,7 +52,7 @@ impl TableConfig {
 /// Replaces the table of a pod's or relay's namespace with an empty one.
 const CLEAR: &str = "add table netdev roost\ndelete table netdev roost\n";
 
-/// The table in a pod's own namespace, since the server's rules do not see what it sends to the LAN.
+/// Renders the table for a pod's own namespace, which is needed because the server's rules do not see the pod's LAN traffic.
 pub fn render_pod_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
     let mut out = String::from(CLEAR);
     for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
@@ -60,7 +61,8 @@ pub fn render_pod_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> St
     out
 }
 
-/// The table in a pod's [relay](crate::lan::relay), which forwards frames between each macvlan and its veth pair to the pod.
+/// Renders the table for a pod's [relay](crate::lan::relay), which forwards frames between each macvlan and its veth pair to the
+/// pod.
 pub fn render_relay_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
     let mut out = String::from(CLEAR);
     for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
@@ -70,7 +72,8 @@ pub fn render_relay_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> 
     out
 }
 
-/// Rules that apply `pass` only to IPv4 and ARP from the pod's own addresses, and to nothing for tunnels, managers or agents.
+/// Returns rules that apply the verdict `pass` only to IPv4 and ARP from the pod's own addresses. Packets to the ports of
+/// tunnels, managers and agents are dropped.
 fn filter(interface: &PodInterface<'_>, control_ports: &[u16], pass: &str) -> Vec<String> {
     let PodInterface { address, prefix, .. } = *interface;
     let mac = address_mac(address).map(|byte| format!("{byte:02x}")).join(":");

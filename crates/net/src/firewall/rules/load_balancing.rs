@@ -1,12 +1,13 @@
-//! How the connections of a route are spread over its backends. Pure.
+//! Renders the load balancing of a published port over its backends. This module does no I/O.
 
 use api::{assignment::Backend, spec::Spread};
 use std::net::SocketAddrV4;
 
-/// Weights that add up to more than this are scaled down, because each turn is one element of a map in the kernel.
+/// The maximum size of one weighted round. Larger total weights are scaled down, because each turn is one element of a map in the
+/// kernel.
 const TURNS_MAX: u64 = 8192;
 
-/// The `dnat` statement: backends in turn, or one backend for each client address.
+/// Renders the `dnat` statement, which picks backends round-robin or by a hash of the client's address.
 pub fn spread(backends: &[Backend], how: Spread) -> String {
     if let [only] = backends {
         return format!("dnat ip to {}", only.address);
@@ -29,7 +30,8 @@ fn choice(turns: &[String], how: Spread) -> String {
     format!("{number} mod {} map {{ {} }}", turns.len(), turns.join(", "))
 }
 
-/// One round. A backend has as many turns as its weight, at even distances, so that a heavy one gets no bursts.
+/// Returns one round of the weighted round-robin. A backend appears as often as its weight, evenly spaced, so that a heavy one
+/// gets no bursts.
 fn weighted_round(backends: &[Backend]) -> Vec<SocketAddrV4> {
     let weight = |backend: &Backend| u64::from(backend.weight.get());
     let total = backends.iter().map(weight).sum::<u64>().max(TURNS_MAX);

@@ -1,10 +1,10 @@
-//! The server's packet rules as a value, and that value as an nftables transaction. Pure.
+//! The server's firewall and NAT rules as a value, and its rendering as an nftables transaction. This module does no I/O.
 //!
-//! Rules are written in nft's own language rather than in its JSON: a golden file of them can be read, and the `dnat` to a
-//! map of address and port together, on which the spreading rests, has no type in the JSON bindings.
+//! Rules use nft's text syntax instead of its JSON. That keeps the golden files readable, and the JSON bindings have no type for
+//! the `dnat` to an address-and-port map that load balancing needs.
 //!
-//! *The host's firewall is respected*: everything here is in tables of our own. A base chain can drop what another table
-//! accepts, but never accept what another one drops, and nothing of others is touched. See [`crate::problems`].
+//! *The host's firewall is respected*: all rules are in Roost's own tables, and no other table is changed. A base chain can drop
+//! what another table accepts, but cannot accept what another table drops. See [`crate::problems`].
 
 mod allowed_sources;
 mod between_networks;
@@ -35,7 +35,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Where each published port leads.
+/// The forwarding target of each published port.
 type Routes = BTreeMap<Published, PortForward>;
 
 /// A published port.
@@ -43,66 +43,67 @@ type Routes = BTreeMap<Published, PortForward>;
 struct Published {
     protocol: Proto,
     port: u16,
-    /// At a virtual address instead of the server's own.
+    /// The virtual address at which the port is published, or `None` for the server's own addresses.
     vip: Option<Ipv4Addr>,
 }
 
 impl Published {
-    /// Names of the map of those that lead somewhere, and of the set of those that are refused.
+    /// Returns the names of two nftables objects for this kind of port: the map of ports with backends, and the set of ports that
+    /// are refused.
     const fn map_and_set(self) -> [&'static str; 2] {
         if self.vip.is_some() { ["vips", "vacant"] } else { ["routes", "refused"] }
     }
 
-    /// As it stands there.
+    /// Returns the port's key in that map or set.
     fn key(self) -> String {
         let own = format!("{} . {}", self.protocol.text(), self.port);
         self.vip.map_or(own.clone(), |vip| format!("{vip} . {own}"))
     }
 
-    /// The chain that says where it leads.
+    /// Returns the name of the chain that forwards this port.
     fn chain(self) -> String {
         let own = format!("{}-{}", self.protocol.text(), self.port);
         self.vip.map_or(own.clone(), |vip| format!("vip-{vip}-{own}"))
     }
 }
 
-/// Where a published port leads.
+/// The backends of a published port, and how connections are spread over them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct PortForward {
-    /// Only from this address of the server.
+    /// Restricts the port to this address of the server.
     address: Option<Ipv4Addr>,
     spread: Spread,
     targets: Vec<Backend>,
 }
 
-/// Everything the table is made from.
+/// All inputs from which the nftables tables are rendered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ruleset {
     fixed: TableConfig,
-    /// Underlay addresses of other servers.
+    /// The underlay addresses of the other servers.
     peers: BTreeSet<Ipv4Addr>,
     peers6: BTreeSet<IpAddr>,
-    /// Underlay address and subnet of each other server.
+    /// The underlay address and container subnet of each other server.
     homes: BTreeSet<(Ipv4Addr, Ipv4Net)>,
-    /// Mark by link address of the server that a connection came in through.
+    /// The connection mark for each ingress server, by the MAC address of its tunnel.
     entries: BTreeMap<[u8; 6], u32>,
     routes: Routes,
     /// Published port ranges.
     ranges: Vec<Route>,
-    /// Whole range and local subnet of each further network.
+    /// The whole range and the local subnet of each additional network.
     segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
-    /// Whole ranges of those that are encrypted.
+    /// The ranges of the additional networks that are encrypted.
     encrypted: BTreeSet<Ipv4Net>,
-    /// Whole ranges of those to which routers outside lead.
+    /// The ranges of the additional networks that are announced to external routers.
     open: BTreeSet<Ipv4Net>,
-    /// Who connects to whom between them.
+    /// The rules that allow or deny connections between networks.
     crossings: BTreeSet<CrossNetworkRule>,
     /// IPv6 subnets of networks, by their IPv4 ranges.
     ipv6: BTreeMap<Ipv4Net, api::network::ipv6::Prefix>,
     fences: allowed_sources::Fences,
 }
 
-/// What changes only when the server's own place in the cluster does.
+/// The settings that determine the table's chains. They rarely change, and a change replaces the whole table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TableConfig {
     bridge: String,
@@ -112,17 +113,17 @@ struct TableConfig {
     subnet: Ipv4Net,
     range: Ipv4Net,
     control_ports: Vec<u16>,
-    /// There are further networks here, or IPv6, which needs their chains.
+    /// Whether the server has additional networks, or IPv6, which needs the same chains.
     further: bool,
-    /// Containers of other servers arrive by the server's own interfaces, not only by the tunnel.
+    /// Whether traffic from remote containers arrives on the server's own interfaces, and not only through the tunnel.
     routed: bool,
-    /// Routers outside lead to the cluster's network.
+    /// Whether the default network is announced to external routers.
     open: bool,
-    /// A network here has IPv6.
+    /// Whether any local network has IPv6.
     ipv6: bool,
-    /// A network here is on a physical LAN.
+    /// Whether any local network is on a physical LAN.
     lan: bool,
-    /// Number of the cluster's network, where its tunnel goes by encrypted links.
+    /// The VNI of the default network, if its tunnel runs over WireGuard.
     encrypted_vni: Option<u32>,
 }
 
@@ -142,7 +143,8 @@ impl Proto {
 }
 
 impl Ruleset {
-    /// What a server's rules shall be. `control_ports` are the TCP ports of managers and agents, closed to pods.
+    /// Derives a server's rules from its dataplane. `control_ports` are the TCP ports of managers and agents, which are closed to
+    /// pods.
     pub fn new(dataplane: &Dataplane, control_ports: &[u16]) -> Self {
         let overlay = dataplane.overlay.as_ref();
         let remotes = overlay.map(|overlay| &overlay.remotes[..]).unwrap_or_default();
@@ -198,8 +200,7 @@ impl Ruleset {
 }
 
 impl Ruleset {
-    /// The transaction that puts rules of the bridge in place of whatever was there. They change only when the server's own place in the
-    /// cluster does.
+    /// Renders the transaction that replaces the whole bridge table. That is needed only when the [`TableConfig`] changes.
     pub fn render_bridge(&self) -> String {
         let further = if self.fixed.further { segments::BRIDGE } else { "" };
         let own = bridge::render(self.fixed.subnet, self.fixed.gateway);
@@ -207,7 +208,7 @@ impl Ruleset {
         format!("{own}{further}{ipv6}{}", self.bridge_changes(None))
     }
 
-    /// What changes in the rules of the bridge when the server's own place does not.
+    /// Renders the incremental changes to the bridge table since `former`, for an unchanged [`TableConfig`].
     pub fn bridge_changes(&self, former: Option<&Self>) -> String {
         let none = BTreeSet::new();
         segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
@@ -215,14 +216,14 @@ impl Ruleset {
             + &allowed_sources::changes(former.map_or(&BTreeMap::new(), |former| &former.fences), &self.fences)
     }
 
-    /// Whether the server's own place in the cluster is another.
+    /// Whether the two rule sets differ in their [`TableConfig`], so that the tables must be replaced as a whole.
     pub fn needs_rebuild(&self, other: &Self) -> bool {
         self.fixed != other.fixed
     }
 }
 
-/// The transaction that puts the whole table in place of whatever was there. Connections live on: they are in the kernel's
-/// connection table, not in the rules.
+/// Renders the transaction that replaces the whole table. Connections survive, because their state is in conntrack and not in the
+/// rules.
 pub fn render_whole(rules: &Ruleset) -> String {
     let mut out = String::from("add table inet roost\ndelete table inet roost\n");
     out += &render_table(&rules.fixed);
@@ -235,7 +236,7 @@ pub fn render_whole(rules: &Ruleset) -> String {
     out + &port_ranges::changes(&[], &rules.ranges)
 }
 
-/// The transaction that leads from `old` to `new`, with the changed parts only; None if they are equal.
+/// Renders the transaction that turns `old` into `new`, with only the changed parts. Returns `None` if they are equal.
 pub fn render_changes(old: &Ruleset, new: &Ruleset) -> Option<String> {
     if old == new {
         return None;
@@ -254,7 +255,7 @@ pub fn render_changes(old: &Ruleset, new: &Ruleset) -> Option<String> {
     Some(out + &port_ranges::changes(&old.ranges, &new.ranges))
 }
 
-/// Elements of each set that follows the other servers.
+/// Returns the name and elements of each set that depends on the other servers and the networks.
 fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     let text = |mac: &[u8; 6]| mac.map(|byte| format!("{byte:02x}")).join(":");
     let own = [
@@ -280,7 +281,8 @@ fn change_set(out: &mut String, set: &str, old: &BTreeSet<String>, new: &BTreeSe
     }
 }
 
-/// A route's state in the table: not there, refused (no targets), or a chain of its own that the map leads to.
+/// Appends the commands that change one published port. A port is either absent, refused because it has no backends, or mapped to
+/// its own chain.
 fn change_route(out: &mut String, published: Published, old: Option<&PortForward>, new: Option<&PortForward>) {
     if old == new {
         return;
@@ -307,8 +309,8 @@ fn change_route(out: &mut String, published: Published, old: Option<&PortForward
         let address = address.map(|address| format!("ip daddr {address} ")).unwrap_or_default();
         let mut lead = |to: String| line(format!("add rule inet roost {chain} {address}meta l4proto {protocol} {to}"));
         lead(spread(targets, *how));
-        // A connection that begins while the kernel exchanges rules may go by the old one and find its map empty already: it would be
-        // refused by the server itself. An address by itself is always there.
+        // A connection that starts while the kernel swaps rules may match the old rule and find its map already empty. The server
+        // itself would then refuse it. A fallback rule with one literal address always works.
         if let [first, _, ..] = &targets[..] {
             lead(spread(std::slice::from_ref(first), *how));
         }
@@ -323,7 +325,7 @@ fn change_route(out: &mut String, published: Published, old: Option<&PortForward
     }
 }
 
-/// The table without elements of sets and without routes.
+/// Renders the table with its chains, but without set elements or published ports.
 fn render_table(fixed: &TableConfig) -> String {
     let further = if fixed.further { fixed.segments() } else { String::new() };
     let chains = [
@@ -354,15 +356,15 @@ fn render_table(fixed: &TableConfig) -> String {
     )
 }
 
-/// The chains of the table, by what they are for.
+/// Renders the table's chains, grouped by purpose.
 impl TableConfig {
-    /// Links between pods and servers.
+    /// Returns the names of the bridge and the tunnel as an nft set.
     fn links(&self) -> String {
         format!("{{ \"{}\", \"{}\" }}", self.bridge, self.tunnel)
     }
 
-    /// `guard` drops what can only be forged. `remember` notes through which server a connection from outside came in, and marks answers so
-    /// that policy routing sends them back that way.
+    /// Renders the prerouting chains. `guard` drops packets that can only be forged. `remember` records through which server an
+    /// external connection entered, and marks its replies so that policy routing sends them back through that server.
     fn ingress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();
@@ -387,8 +389,8 @@ impl TableConfig {
         )
     }
 
-    /// `arrive` and `depart` lead published ports to pods, but never questions to the bridge's own DNS server. A port of 127.0.0.1
-    /// is closed to neighbours that send packets for that address.
+    /// Renders the DNAT chains. `arrive` and `depart` forward published ports to pods, except for queries to the DNS server on
+    /// the bridge. Packets that other machines send to 127.0.0.1 are not forwarded.
     fn dnat_chains(&self) -> String {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
@@ -411,10 +413,16 @@ impl TableConfig {
         )
     }
 
-    /// `leave` hides addresses that an answer would not find back to: 127.0.0.1; a pod's from a pod on the same bridge; a server's from its
-    /// own pod when the way leads through us (it would not take a packet with its own address from outside); a pod's, and a build's, from
-    /// the world. `forget` takes the mark off again before the tunnel wraps the packet, or the wrapped one would be routed into the tunnel
-    /// too.
+    /// Renders the postrouting chains. `leave` masquerades source addresses to which replies could not return:
+    ///
+    /// - 127.0.0.1.
+    /// - A pod's, when it reaches a pod on the same bridge through a published port.
+    /// - Another server's, when it reaches its own pod through this server, because it would reject a packet with its own
+    ///   address.
+    /// - A pod's or a build's, on external traffic.
+    ///
+    /// `forget` clears the mark before the tunnel encapsulates a packet. Otherwise the outer packet would be routed into the
+    /// tunnel too.
     fn egress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();

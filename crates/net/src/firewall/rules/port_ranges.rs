@@ -1,7 +1,8 @@
-//! Renders published port ranges, each as one rule. Pure.
+//! Renders published port ranges, each as one rule. This module does no I/O.
 //!
-//! Single ports are looked up in a map first. The chain `ranges` has the rules for the rest, and is rewritten as a whole when any range
-//! changes. nftables cannot add an offset to a port, so a range whose ports differ in the container has a map that translates them.
+//! Single ports are looked up in a map first. The chain `ranges` has the rules for the rest, and is rewritten as a whole when any
+//! range changes. nftables cannot add an offset to a port, so a range whose ports differ in the container has a map that
+//! translates them.
 
 use super::load_balancing::spread_addresses;
 use crate::kernel::netfilter::UdpTargets;
@@ -40,7 +41,8 @@ fn port_map(route: &Route) -> Option<(String, u16)> {
     (target != route.port).then(|| (format!("shift-{}-to-{target}", route.ports().span()), target))
 }
 
-/// The backends that one rule can serve. While an upgrade changes the container's ports, those are the ones that agree with the first.
+/// Returns the backends that one rule can forward to. While an upgrade changes the container's ports, only backends with the same
+/// port as the first one are used.
 fn backends(route: &Route) -> Vec<Backend> {
     let port = route.targets.first().map(|first| first.address.port());
     route.targets.iter().filter(|target| Some(target.address.port()) == port).copied().collect()

@@ -1,12 +1,13 @@
-//! Rules that close the ports of managers, agents and tunnels to containers. Pure.
+//! Rules that close the ports of managers, agents and tunnels to containers. This module does no I/O.
 
 use super::TableConfig;
 use crate::{identifiers::BUILD_PREFIX, pods::interfaces::ADDITIONAL_PREFIX};
 use api::network::dataplane::SEGMENT_PREFIX;
 
 impl TableConfig {
-    /// `protect` and `pass` keep pods and builds from managers, agents and the tunnel itself, and everybody from builds. They keep machines
-    /// outside from the DNS server and from what is not published. An invalid packet is not masqueraded, so it must not leave.
+    /// Renders the filter chains `protect` and `pass`. They block pods and builds from reaching managers, agents and the tunnel's
+    /// port, and block all new connections to builds. They also block external machines from the DNS server and from unpublished
+    /// ports. Invalid packets are dropped, because they would leave without being masqueraded.
     pub(super) fn admission(&self) -> String {
         let Self { bridge, tunnel_port, range, gateway, .. } = self;
         let (links, outside) = (self.links(), self.external_match());
@@ -40,7 +41,7 @@ impl TableConfig {
         )
     }
 
-    /// Matches what comes from neither a container nor a server of the cluster.
+    /// Returns an nft match for packets that come from neither a container nor a server of the cluster.
     pub(super) fn external_match(&self) -> String {
         let ours = [SEGMENT_PREFIX, BUILD_PREFIX].into_iter().chain(self.lan.then_some(ADDITIONAL_PREFIX));
         let ours: String = ours.map(|prefix| format!("iifname != \"{prefix}*\" ")).collect();
@@ -48,7 +49,7 @@ impl TableConfig {
         format!("iifname != \"lo\" iifname != {} {ours}{containers}ip saddr != @peers", self.links())
     }
 
-    /// Closes the ports of managers and agents to what comes from there.
+    /// Returns a rule that drops packets matching `from` to the ports of managers and agents.
     pub(super) fn block_control_ports(&self, from: &str) -> String {
         match self.control_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ").as_str() {
             "" => String::new(),

@@ -1,28 +1,30 @@
-//! Rules of further networks: nobody reaches one from outside it but by published ports, and nobody in it poses as somebody else. Pure.
+//! Rules for additional networks: each is reachable from outside only through published ports, and its containers cannot spoof
+//! addresses. This module does no I/O.
 //!
-//! They are in the table only while there are such networks here; which there are is in sets, so that one that comes or goes changes these.
+//! The rules are in the table only while the server has such networks. The networks are listed in sets, so adding or removing one
+//! changes only set elements.
 
 use super::{Ruleset, TableConfig, between_networks, bridge::pair};
 use api::network::dataplane::{SEGMENT_PREFIX, Segment, Uplink, WIREGUARD_INTERFACE};
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, fmt::Write as _};
 
-/// Beside the rules of the bridge: links to further networks are held to the same.
+/// An extra bridge rule that applies the same anti-spoofing checks to links of additional networks.
 pub const BRIDGE: &str = "add rule bridge roost hear iifname \"rx*\" goto pod\n";
 
-/// Whole ranges of those that are encrypted.
+/// Returns the ranges of the encrypted networks.
 pub fn encrypted(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
     let encrypted = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
     encrypted.map(|segment| segment.range.trunc()).collect()
 }
 
-/// Whole ranges of those to which routers outside lead.
+/// Returns the ranges of the networks that are announced to external routers.
 pub fn open(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
     let has_routers = |segment: &&Segment| matches!(&segment.beyond, Uplink::Announced(speaker) if !speaker.routers.is_empty());
     segments.iter().filter(has_routers).map(|segment| segment.range.trunc()).collect()
 }
 
-/// Elements of their sets.
+/// Returns the name and elements of each set for additional networks.
 pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     let ranges = || rules.segments.iter().map(|(range, _)| range);
     let within = |range: &Ipv4Net| format!("{range} . {range}");
@@ -34,12 +36,12 @@ pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     ]
 }
 
-/// The changes to the pairs of link address and address that pods may have.
+/// Renders the changes to the set of MAC and IP address pairs that pods may use.
 pub fn pairs(old: &BTreeSet<(Ipv4Net, Ipv4Net)>, new: &BTreeSet<(Ipv4Net, Ipv4Net)>) -> String {
     let mut out = String::new();
     for (verb, from, but) in [("delete", old, new), ("add", new, old)] {
         for (_, subnet) in from.difference(but) {
-            // The first is the bridge's own.
+            // Skip the first address, which belongs to the bridge.
             let pairs: Vec<String> = subnet.hosts().skip(1).map(pair).collect();
             let _ = writeln!(out, "{verb} element bridge roost pods {{ {} }}", pairs.join(", "));
         }
@@ -48,10 +50,12 @@ pub fn pairs(old: &BTreeSet<(Ipv4Net, Ipv4Net)>, new: &BTreeSet<(Ipv4Net, Ipv4Ne
 }
 
 impl TableConfig {
-    /// `fence` drops what can only be forged. `apart` keeps networks from each other, and from managers and agents. `hide` does what `leave`
-    /// does. What is within an encrypted network comes from a container here or by the encrypted link, and goes nowhere else; and nothing
-    /// else goes by that link. An open network is reached from outside the cluster, and its containers are seen there as who they are; other
-    /// containers are still kept from it, by the server that they are on.
+    /// Renders the chains for additional networks. `fence` drops packets that can only be forged. `shield` and `apart` isolate
+    /// the networks from each other and from managers and agents. `hide` masquerades, as `leave` does for the default network.
+    ///
+    /// Traffic within an encrypted network may pass only between local containers and the WireGuard interface, and no other
+    /// traffic may use that interface. An open network is reachable from outside the cluster, where its containers keep their own
+    /// addresses. Containers of other networks are still blocked from it by their own server.
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
         let (sets, crossings, outside) = (between_networks::SETS, between_networks::CHAIN, self.external_match());
@@ -61,7 +65,7 @@ impl TableConfig {
         let fence6 =
             if self.ipv6 { "meta nfproto ipv6 goto fence6".to_owned() } else { format!("{here} meta nfproto ipv6 drop") };
         let apart6 = if self.ipv6 { "\n    meta nfproto ipv6 goto apart6" } else { "" };
-        // From containers on other servers too, who see the bridge's address as a neighbour's.
+        // Match by source address to cover remote containers too, which can reach the bridge's address like a neighbour's.
         let (input, forward) =
             (self.block_control_ports("ip saddr @networks"), self.block_control_ports(&format!("{here} ip daddr @peers")));
         format!(

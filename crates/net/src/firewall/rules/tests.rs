@@ -1,4 +1,4 @@
-//! Golden files of the rules, and the laws of changes.
+//! Snapshot tests of the rendered rules, and property tests of incremental changes.
 
 use super::*;
 use api::{

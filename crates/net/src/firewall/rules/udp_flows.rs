@@ -1,4 +1,4 @@
-//! Finds the published UDP ports whose tracked flows a change of rules leaves stale. Pure.
+//! Finds the published UDP ports whose tracked flows become stale after a change of rules. This module does no I/O.
 
 use super::{Proto, Ruleset, port_ranges};
 use crate::kernel::netfilter::UdpTargets;
@@ -19,7 +19,8 @@ impl Ruleset {
             all
         };
         let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
-        // A client on the server may borrow a port of a range for a moment, which must not end the flows to that port.
+        // A client on the server may briefly use a port of a range, which excludes it from the range. That must not delete the
+        // flows to that port.
         let is_spared = |port| self.ranges.iter().any(|range| range.protocol == Protocol::Udp && range.except.contains(&port));
         let gone: Vec<_> = former.keys().filter(|key| !changes.contains_key(key) && !is_spared(key.1)).copied().collect();
         changes.retain(|port, targets| former.get(port) != Some(targets));

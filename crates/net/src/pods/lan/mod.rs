@@ -1,6 +1,8 @@
-//! A pod's link to a physical LAN: a macvlan on the server's interface, which itself is not changed, so the server cannot be cut off.
+//! Connects a pod to a physical LAN with a macvlan on the server's interface. That interface is not changed, so the server cannot
+//! lose its connectivity.
 //!
-//! A macvlan does not reach the interface that it is on. A veth pair beside it leads to the server, for DNS, health checks and published ports.
+//! A macvlan cannot reach its parent interface. An extra veth pair therefore connects the pod to the server, for DNS, health
+//! checks and published ports.
 
 pub mod relay;
 
@@ -39,22 +41,22 @@ use std::{
 const MACVLAN: &str = "macvlan";
 const VETH: &str = "veth";
 
-/// One pod's place on a LAN.
+/// One pod's connection to a LAN.
 pub struct Port<'a> {
-    /// In the server's namespace.
+    /// A netlink socket in the server's namespace.
     pub netlink: &'a Netlink,
-    /// The pod's.
+    /// The pod's network namespace.
     pub namespace: &'a Namespace,
     /// The namespace that holds the macvlan if the pod's is delegated. See [`relay`].
     pub relay: Option<&'a Namespace>,
-    /// What is wanted.
+    /// The desired configuration of the pod's interface.
     pub interface: &'a PodInterface<'a>,
-    /// The server's interface.
+    /// The server's interface on the LAN, which is the macvlan's parent.
     pub parent: &'a Link,
 }
 
 impl Port<'_> {
-    /// The interface's MTU, or less if that was asked for.
+    /// Returns the parent interface's MTU, or the network's configured MTU if that is smaller.
     pub fn mtu(&self) -> u32 {
         self.interface.lan.and_then(|lan| lan.mtu).map_or(self.parent.mtu, |asked| asked.min(self.parent.mtu))
     }
@@ -68,7 +70,7 @@ impl Port<'_> {
         Ok(own.collect())
     }
 
-    /// Fails if the pod cannot be there.
+    /// Fails if the pod's address belongs to the server, or if the parent interface is a port of a bridge or bond.
     fn check(&self) -> Result<()> {
         let (name, address) = (&self.parent.name, self.interface.address);
         if self.server_addresses()?.contains(&address) {
@@ -80,7 +82,7 @@ impl Port<'_> {
         Ok(())
     }
 
-    /// Makes the macvlan and the veth pair, unless they are there.
+    /// Creates the macvlan and the veth pair, unless they already exist.
     pub fn connect(&self) -> Result<()> {
         let Self { netlink, namespace, relay, interface, parent } = *self;
         let kind = if relay.is_some() { VETH } else { MACVLAN };
@@ -99,7 +101,8 @@ impl Port<'_> {
         let index = existing(&namespace.netlink, &interface.inside)?.index;
         namespace.netlink.batch(vec![address_request(Change::Add, index, interface.address, interface.prefix)])?;
         namespace::run_inside(&namespace.file, || {
-            // Its rules pass no IPv6, so the LAN's router must not give it a route. A kernel without IPv6 has no such setting.
+            // The pod's filter drops IPv6, so it must not get a route from the LAN's router. The sysctl is missing on a kernel
+            // without IPv6.
             let _ = sysctl::ensure(&format!("net/ipv6/conf/{}/disable_ipv6", interface.inside), 1);
             // A gratuitous ARP tells switches and neighbours where the address is now.
             sysctl::ensure(&format!("net/ipv4/conf/{}/arp_notify", interface.inside), 1).map(drop)
@@ -117,7 +120,7 @@ impl Port<'_> {
         namespace.netlink.batch(vec![link_request(format!("name link {}", interface.inside), rename, 0)])
     }
 
-    /// Routes between the pod and its server: to `gateway`, where DNS answers, and to the server's addresses on the LAN.
+    /// Adds the routes between the pod and its server: to `gateway`, which serves DNS, and to the server's addresses on the LAN.
     pub fn route_to_server(&self, gateway: Ipv4Addr) -> Result<()> {
         let Self { netlink, namespace, interface, parent, .. } = *self;
         let (host, peer) = (existing(netlink, &interface.host)?, existing(&namespace.netlink, &self.peer())?);
@@ -131,7 +134,7 @@ impl Port<'_> {
         for server in self.server_addresses()?.iter().chain([&gateway]) {
             inside.push(neighbour_request(Change::Add, peer.index, (*server, host_mac(parent))));
             inside.push(route(peer.index, (*server).into(), interface.table()));
-            // Where another interface has the default route, that one leads to DNS.
+            // If another interface has the default route, the pod reaches DNS through that one.
             if *server != gateway || interface.source_rule().is_none() {
                 inside.push(route(peer.index, (*server).into(), MAIN_TABLE));
             }
@@ -144,7 +147,7 @@ impl Port<'_> {
         Ipv4Net::new_assert(self.interface.address, self.interface.prefix).trunc()
     }
 
-    /// The pod's end of the veth pair.
+    /// Returns the name of the pod's end of the veth pair.
     fn peer(&self) -> String {
         format!("host{}", self.interface.number)
     }
@@ -172,19 +175,20 @@ impl Port<'_> {
     }
 }
 
-/// The MAC address of the server's end holds the number of the interface. An interface that is made anew has another number and has lost its
-/// macvlans, which the server then sees without entering any pod.
+/// Returns the MAC address for the server's end of the veth pair, which encodes the parent's interface index. A recreated parent
+/// has a new index and has lost its macvlans, and the server can thus detect that without entering any pod.
 fn host_mac(parent: &Link) -> [u8; 6] {
     let [a, b, c, d] = parent.index.to_be_bytes();
     [0x06, 0x52, a, b, c, d]
 }
 
-/// Whether the server's end of a veth pair was made with a macvlan on this interface.
+/// Whether the server's end of a veth pair was created together with a macvlan on `parent`.
 pub fn has_parent(host: &Link, parent: &Link) -> bool {
     host.mac == host_mac(parent)
 }
 
-/// Removes our macvlans that a pod is to have no more, and says whether there were any. `inside` is in the pod's namespace.
+/// Removes Roost's macvlans from a pod, except those in `kept`. Returns whether any were removed. `inside` is a socket in the
+/// pod's namespace.
 pub fn remove_others(inside: &Netlink, kept: &[PodInterface<'_>]) -> Result<bool> {
     let is_ours = |link: &Link| link.kind == MACVLAN && link.mac.starts_with(&address_mac(Ipv4Addr::UNSPECIFIED)[..2]);
     let is_kept = |link: &Link| kept.iter().any(|interface| interface.lan.is_some() && interface.inside == link.name);
@@ -198,7 +202,7 @@ fn existing(netlink: &Netlink, name: &str) -> Result<Link> {
     netlink.link(name)?.ok_or_else(|| Error::kernel(format!("look for link {name}"), nix::errno::Errno::ENODEV))
 }
 
-/// A route to what is on the link itself.
+/// Builds a request that adds a route without a gateway to `table`.
 fn route(index: u32, to: Ipv4Net, table: u32) -> Request {
     let mut request = subnet_request(Change::Add, index, to.into());
     if let RouteNetlinkMessage::NewRoute(message) = &mut request.message {

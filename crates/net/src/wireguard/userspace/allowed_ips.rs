@@ -1,4 +1,4 @@
-//! Whose a packet is: the smallest subnet that contains an address leads to a peer.
+//! WireGuard's allowed IPs: maps an address to a peer by longest prefix match.
 
 use ipnet::IpNet;
 use std::{
@@ -6,33 +6,33 @@ use std::{
     net::IpAddr,
 };
 
-/// Subnets, and the number of the peer behind each.
+/// A routing table from subnets to peer numbers.
 #[derive(Default)]
 pub struct Subnets {
     peers: BTreeMap<IpNet, usize>,
-    /// Lengths that occur, for there are few: IPv4's and IPv6's, the longest last.
+    /// The prefix lengths in use for IPv4 and for IPv6. There are few, so a lookup tries each, longest first.
     lengths: [BTreeSet<u8>; 2],
 }
 
 impl Subnets {
-    /// Gives a subnet to a peer, whoever had it.
+    /// Assigns a subnet to a peer, replacing any previous owner.
     pub fn assign(&mut self, subnet: IpNet, peer: usize) {
         self.lengths[usize::from(subnet.addr().is_ipv6())].insert(subnet.prefix_len());
         self.peers.insert(subnet.trunc(), peer);
     }
 
-    /// Takes everything from a peer. Lengths that nobody has any more cost a look each.
+    /// Removes all subnets of a peer. Their prefix lengths stay recorded, and each costs one extra lookup.
     pub fn remove_peer(&mut self, peer: usize) {
         self.peers.retain(|_, owner| *owner != peer);
     }
 
-    /// The peer of an address.
+    /// Returns the peer with the most specific subnet that contains `address`.
     pub fn find(&self, address: IpAddr) -> Option<usize> {
         let lengths = self.lengths[usize::from(address.is_ipv6())].iter().rev();
         lengths.filter_map(|length| IpNet::new(address, *length).ok()).find_map(|subnet| self.peers.get(&subnet.trunc()).copied())
     }
 
-    /// What a peer has.
+    /// Returns the subnets of a peer.
     pub fn assigned_to(&self, peer: usize) -> Vec<IpNet> {
         self.peers.iter().filter(|(_, owner)| **owner == peer).map(|(subnet, _)| *subnet).collect()
     }

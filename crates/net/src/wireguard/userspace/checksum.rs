@@ -1,21 +1,22 @@
-//! The internet's checksum (RFC 1071), and what TCP and UDP add to it.
+//! The Internet checksum (RFC 1071), and the pseudo header of TCP and UDP.
 //!
-//! Sums are kept in this machine's byte order, which the checksum does not mind (RFC 1071, section 2 B): so they are stored as they are.
+//! Sums are kept in native byte order. The checksum is independent of byte order (RFC 1071, section 2 B), so they are stored
+//! without conversion.
 
-/// Where a TCP header has its checksum.
+/// The offset of the checksum in a TCP header.
 pub const TCP_CHECKSUM: usize = 16;
 
-/// Adds up bytes: what two calls return may be added, if the first was about an even number of bytes.
+/// Returns the unfolded sum of `bytes`. Two sums can be added if the first covers an even number of bytes.
 pub fn sum(bytes: &[u8]) -> u64 {
     let words = bytes.chunks_exact(4);
     let mut last = [0; 4];
     last[..words.remainder().len()].copy_from_slice(words.remainder());
-    // Consumed as a whole and not by reference, for then the compiler takes several words at a time.
+    // Consume the iterator by value, because the compiler then vectorises the loop.
     let whole: u64 = words.map(|word| u64::from(u32::from_ne_bytes([word[0], word[1], word[2], word[3]]))).sum();
     whole + u64::from(u32::from_ne_bytes(last))
 }
 
-/// A sum as 16 bits, with what went over added again.
+/// Folds a sum to 16 bits by adding the carries back in.
 pub const fn fold(mut sum: u64) -> u16 {
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
@@ -23,10 +24,10 @@ pub const fn fold(mut sum: u64) -> u16 {
     sum as u16
 }
 
-/// What TCP and UDP count of the IP header, though it is not theirs: both addresses, the protocol, and their own length.
+/// Returns the sum of the TCP or UDP pseudo header: both IP addresses, the protocol and the segment's length.
 pub fn pseudo_header(ip: &[u8], protocol: u8, length: usize) -> u64 {
     let addresses = if ip[0] >> 4 == 4 { &ip[12..20] } else { &ip[8..40] };
-    // At most 64 KiB: longer packets are none.
+    // The length fits into 16 bits, because no packet exceeds 64 KiB.
     sum(addresses) + u64::from(u16::from_ne_bytes([0, protocol])) + u64::from((length as u16).to_be())
 }
 
@@ -37,7 +38,7 @@ pub fn write_ipv4_checksum(header: &mut [u8]) {
     header[10..12].copy_from_slice(&checksum.to_ne_bytes());
 }
 
-/// Whether a TCP segment behind an IP header of so many bytes is as it was sent.
+/// Whether the TCP segment after an IP header of `ip_length` bytes has a valid checksum.
 pub fn is_valid_tcp(packet: &[u8], ip_length: usize) -> bool {
     let segment = &packet[ip_length..];
     fold(pseudo_header(packet, 6, segment.len()) + sum(segment)) == 0xffff

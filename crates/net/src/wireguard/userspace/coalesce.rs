@@ -1,6 +1,7 @@
-//! Packets of one TCP connection that follow each other, put together to one before the kernel gets them: the other half of `large`.
+//! Coalesces consecutive packets of one TCP connection into one large packet for the kernel. This is the reverse of `large`.
 //!
-//! They stay where they were decrypted; the kernel is handed the first one's headers and everybody's content.
+//! The packets stay in the buffer where they were decrypted. The kernel receives the first packet's headers and the payloads of
+//! all.
 
 use super::{
     checksum::{TCP_CHECKSUM, fold, is_valid_tcp, pseudo_header, write_ipv4_checksum},
@@ -8,19 +9,19 @@ use super::{
 };
 use std::{io::IoSlice, ops::Range};
 
-/// A packet is never longer (the length field of IPv4).
+/// The maximum size of a packet, which the IPv4 length field limits.
 const PACKET_MAX: usize = 65_535;
-/// A datagram is never longer, nor is what is decrypted out of it.
+/// The maximum size of a datagram, and of the packet that is decrypted from it.
 pub const DATAGRAM_MAX: usize = 65_536;
-/// As many packets are put together at most: the kernel's own limit for pieces of a buffer is 17 pages, of vectors 1,024.
+/// The maximum number of packets that are coalesced. The kernel's own limits are 17 pages for a buffer and 1,024 I/O vectors.
 const PARTS_MAX: usize = 64;
 
-/// Takes what is to be written: headers of a large packet, if it is one, and its pieces.
+/// A destination for packets, each of which is written as a virtio header and a list of slices.
 pub trait Sink {
     fn write(&mut self, header: GsoHeader, parts: &[IoSlice<'_>]);
 }
 
-/// A TCP packet that others may be joined to.
+/// A TCP packet that can be coalesced with others.
 #[derive(Clone, Copy)]
 struct Segment {
     ip_length: usize,
@@ -29,17 +30,17 @@ struct Segment {
     content: usize,
 }
 
-/// Packets that wait to be written as one.
+/// Buffers TCP packets until they can be written as one.
 pub struct Merger {
     buffer: Vec<u8>,
-    /// End of what is in the buffer.
+    /// The end of the used part of the buffer.
     end: usize,
     first: Option<(usize, Segment)>,
-    /// Contents of those behind the first, and how long the whole is.
+    /// The payload ranges of the packets after the first. `length` is the size of the coalesced packet.
     parts: Vec<Range<usize>>,
     length: usize,
     next_sequence: u32,
-    /// One came that is the last: shorter than the others, or pushed.
+    /// Whether no more packets can be added, because the last one was shorter than the others or had the PSH flag.
     closed: bool,
 }
 
@@ -56,12 +57,13 @@ impl Merger {
         }
     }
 
-    /// Where the next packet is to be put.
+    /// Returns the free part of the buffer, into which the next packet must be written.
     pub fn spare_buffer(&mut self) -> &mut [u8] {
         &mut self.buffer[self.end..]
     }
 
-    /// Takes the packet of so many bytes that was put there. It is written now or later, and what cannot be joined to it before.
+    /// Adds the packet of `length` bytes that was written to [`Self::spare_buffer`]. It goes to `sink` now or later. Buffered
+    /// packets that it cannot be coalesced with are written first.
     pub fn push(&mut self, length: usize, sink: &mut impl Sink) {
         let at = self.end;
         let Some(segment) = Segment::read(&self.buffer[at..at + length]) else {
@@ -74,7 +76,7 @@ impl Merger {
             self.start_batch(length, segment);
             return;
         }
-        // Of a large packet only the last part is pushed, so the mark is the whole's.
+        // Segmentation sets PSH only on the last segment, so move the flag to the coalesced packet's header.
         let push = self.buffer[at + segment.ip_length + 13] & PUSH;
         self.buffer[segment.ip_length + 13] |= push;
         self.closed = push != 0 || self.first.is_some_and(|(_, first)| segment.content < first.content);
@@ -100,13 +102,13 @@ impl Merger {
             && segment.content <= first.content
             && segment.headers == first.headers;
         let (before, own) = (&self.buffer[..length], &self.buffer[at..at + segment.headers + segment.content]);
-        // A large packet's checksum is made by the kernel: what is wrong now would be right then.
+        // The kernel recomputes a coalesced packet's checksum, which would hide corruption. So verify each checksum first.
         fits && headers_match(before, own, first)
             && is_valid_tcp(own, segment.ip_length)
             && (!self.parts.is_empty() || is_valid_tcp(before, first.ip_length))
     }
 
-    /// Writes what waits.
+    /// Writes the buffered packets to `sink` as one.
     pub fn flush(&mut self, sink: &mut impl Sink) {
         let Some((length, first)) = self.first.take() else { return };
         let header = if self.parts.is_empty() { GsoHeader::default() } else { self.enlarge(first) };
@@ -118,7 +120,7 @@ impl Merger {
         self.end = 0;
     }
 
-    /// Makes the first packet's headers those of the whole.
+    /// Rewrites the first packet's headers to describe the coalesced packet.
     fn enlarge(&mut self, first: Segment) -> GsoHeader {
         let (start, length, is_v6) = (first.ip_length, self.length, self.buffer[0] >> 4 == 6);
         if is_v6 {
@@ -134,11 +136,11 @@ impl Merger {
 }
 
 impl Segment {
-    /// Reads a packet that has content, and nothing that only a packet by itself may have: fragments, options of IP, flags of TCP but
-    /// "acknowledged" and "push".
+    /// Parses a TCP packet that can be coalesced. It must have a payload, and no fragmentation, IP options or TCP flags other
+    /// than ACK and PSH.
     fn read(packet: &[u8]) -> Option<Self> {
         let ip_length = match packet.first()? >> 4 {
-            // A header of five words; TCP; "do not fragment" and no fragment.
+            // Require an IPv4 header without options, the protocol TCP, the DF flag and no fragment offset.
             4 if packet[0] == 0x45 && packet.get(9) == Some(&6) && packet[6..8] == [0x40, 0] => 20,
             6 if packet.get(6) == Some(&6) => 40,
             _ => return None,
@@ -151,11 +153,12 @@ impl Segment {
     }
 }
 
-/// Whether two packets' headers differ in nothing but what differs within a connection: lengths, checksums, numbers.
+/// Whether two packets have the same headers, apart from the fields that vary within a connection: lengths, checksums, IP ids and
+/// sequence numbers.
 fn headers_match(one: &[u8], other: &[u8], shape: Segment) -> bool {
     let same = |range: Range<usize>| one[range.clone()] == other[range];
     let ip = if shape.ip_length == 20 { same(0..2) && same(6..10) && same(12..20) } else { same(0..4) && same(6..40) };
     let tcp = shape.ip_length;
-    // Ports; acknowledgement and length of the header; window; options. "Push" may differ.
+    // Compare the ports, the acknowledgement number and header length, the window, and the options. The PSH flag may differ.
     ip && same(tcp..tcp + 4) && same(tcp + 8..tcp + 13) && same(tcp + 14..tcp + 16) && same(tcp + 18..shape.headers)
 }

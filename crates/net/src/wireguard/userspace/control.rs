@@ -1,5 +1,5 @@
-//! Where the process is told what to do and asked how it is: a socket in a directory that only root enters. One question a connection,
-//! as a line of JSON.
+//! The control socket of the WireGuard process, in a directory that only root can enter. Each connection carries one request, as
+//! a line of JSON.
 
 use crate::{
     error::{Error, Result},
@@ -18,28 +18,28 @@ use std::{
     time::Duration,
 };
 
-/// A question is never longer: ten thousand peers with ten subnets each.
+/// The maximum size of a request, which is enough for ten thousand peers with ten subnets each.
 const MAX_REQUEST_BYTES: u64 = 16 << 20;
-/// Who has connected asks at once.
+/// The timeout for reading and writing. A client sends its request right after connecting.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The socket, before anybody is heard.
+/// The bound control socket, before it accepts connections.
 pub struct Control(UnixListener);
 
-/// One question, and where its answer goes.
+/// One request, with the channel for its response.
 pub struct Call {
     pub request: Request,
     answer: mpsc::Sender<Response>,
 }
 
 impl Call {
-    /// Answers. Who has gone meanwhile misses it.
+    /// Sends the response. It is discarded if the client has disconnected.
     pub fn respond(self, answer: Response) {
         let _ = self.answer.send(answer);
     }
 }
 
-/// Questions that wait to be answered by the thread that moves packets.
+/// The queue of requests for the packet forwarding thread.
 pub struct Calls {
     calls: mpsc::Receiver<Call>,
     wakeup: Arc<EventFd>,
@@ -48,7 +48,7 @@ pub struct Calls {
 impl Calls {
     pub fn next(&self) -> Option<Call> {
         let call = self.calls.try_recv().ok()?;
-        // It never blocks; nothing there means that it has been read already.
+        // The read never blocks. An empty counter means that an earlier call has already reset it.
         let _ = self.wakeup.read();
         Some(call)
     }
@@ -61,7 +61,8 @@ impl AsFd for Calls {
 }
 
 impl Control {
-    /// Opens the socket in the place of one that a killed process left. Its owner has the link, so there is no second.
+    /// Binds the socket, and replaces one that a killed process left behind. The caller holds the link, so no other process can
+    /// be using the path.
     pub fn open(path: &Path) -> Result<Self> {
         let failed = |error: io::Error| Error::kernel(format!("listen at {}", path.display()), error);
         match std::fs::remove_file(path) {
@@ -71,7 +72,7 @@ impl Control {
         UnixListener::bind(path).map(Self).map_err(failed)
     }
 
-    /// Begins to listen, on a thread of its own.
+    /// Starts a thread that accepts connections, and returns the queue of their requests.
     pub fn listen(self) -> Result<Calls> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         let bell = EventFd::from_value_and_flags(0, flags).map_err(|e| Error::kernel("make an event descriptor", e))?;
@@ -80,7 +81,7 @@ impl Control {
         let own = Arc::clone(&wakeup);
         let listen = move || {
             for stream in self.0.incoming().flatten() {
-                // Who asks nonsense, or goes before the answer, has no harm but his own.
+                // An invalid request or an early disconnect affects only that client.
                 let _ = serve(&stream, &sender, &own);
             }
         };

@@ -1,42 +1,43 @@
-//! Large packets: the kernel hands over up to 64 KiB of a TCP connection as one, with a header that says how to divide it
-//! (`linux/virtio_net.h`), and takes as much. So one system call, and one way through the kernel, does for forty packets.
+//! TCP segmentation offload. The kernel passes up to 64 KiB of a TCP connection as one packet, with a header that describes how
+//! to segment it (`linux/virtio_net.h`), and accepts such packets too. One system call and one pass through the kernel thus
+//! handle about forty packets.
 
 use super::checksum::{TCP_CHECKSUM, fold, pseudo_header, sum, write_ipv4_checksum};
 
-/// Bytes of the header before each packet.
+/// The size of the virtio header before each packet.
 pub const HEADER: usize = 10;
-/// The checksum is left to whoever sends the packet on (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
+/// The flag that leaves the checksum to the receiver of the header (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
-/// A whole packet (`VIRTIO_NET_HDR_GSO_NONE`), or one to be divided.
+/// The offload types: a packet that needs no segmentation (`VIRTIO_NET_HDR_GSO_NONE`), and below it TCP over IPv4 and IPv6.
 const GSO_NONE: u8 = 0;
 const TCP_V4: u8 = 1;
 const TCP_V6: u8 = 4;
-/// Set beside the kind if the connection knows of congestion (`VIRTIO_NET_HDR_GSO_ECN`).
+/// The flag in the offload type for a connection that uses explicit congestion notification (`VIRTIO_NET_HDR_GSO_ECN`).
 const ECN: u8 = 0x80;
-/// Headers of IP and TCP take 120 bytes at most, without extensions of IPv6.
+/// The maximum size of a packet's headers. IP and TCP need at most 120 bytes without IPv6 extension headers.
 const HEADERS_MAX: usize = 256;
 
 const FIN: u8 = 0x01;
 pub const PUSH: u8 = 0x08;
 const CONGESTION_WINDOW_REDUCED: u8 = 0x80;
 
-/// How a packet is to be divided, and what its checksum lacks.
+/// A virtio header, which describes how to segment a packet and complete its checksum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GsoHeader {
     flags: u8,
     kind: u8,
-    /// Bytes of all headers.
+    /// The total size of the IP and TCP headers.
     headers: u16,
-    /// Bytes of content in each part but the last.
+    /// The payload size of each segment except the last.
     pub segment_size: u16,
-    /// Where TCP or UDP begin.
+    /// The offset of the TCP or UDP header in the packet.
     start: u16,
-    /// Where they have their checksum.
+    /// The offset of the checksum in the TCP or UDP header.
     checksum: u16,
 }
 
 impl GsoHeader {
-    /// That of a TCP packet which is to be divided again, and whose checksum is but begun.
+    /// Creates the header for a large TCP packet that needs segmentation and has only a partial checksum.
     pub const fn for_tcp(ip_length: usize, headers: usize, each: usize, is_v6: bool) -> Self {
         Self {
             flags: NEEDS_CHECKSUM,
@@ -68,7 +69,7 @@ impl GsoHeader {
         bytes
     }
 
-    /// Hands out the packets that this one stands for, each with its own checksum. What makes no sense is left out.
+    /// Splits the packet into segments with complete checksums, and calls `each` for every one. A malformed packet is dropped.
     pub fn segment(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) {
         match self.kind & !ECN {
             GSO_NONE if self.flags & NEEDS_CHECKSUM == 0 => each(packet),
@@ -78,17 +79,18 @@ impl GsoHeader {
         }
     }
 
-    /// Completes the checksum of a whole packet: what is there counts the pseudo header already.
+    /// Completes the checksum of an unsegmented packet. Its checksum field already holds the sum of the pseudo header.
     fn complete(self, packet: &mut [u8]) -> Option<()> {
         let (start, at) = (usize::from(self.start), usize::from(self.start) + usize::from(self.checksum));
         let checksum = !fold(sum(packet.get(start..)?));
-        // With UDP 0 means "none", and both are the same number.
+        // In UDP, 0 means that there is no checksum. In ones' complement, 0xffff is the same value.
         let checksum = if checksum == 0 { 0xffff } else { checksum };
         packet.get_mut(at..at + 2)?.copy_from_slice(&checksum.to_ne_bytes());
         Some(())
     }
 
-    /// Each part's headers are written right before its content, over content that has been handed out already: nothing is copied.
+    /// Splits a large TCP packet in place. Each segment's headers overwrite payload that was already passed to `each`, so no
+    /// payload is copied.
     fn segment_tcp(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) -> Option<()> {
         let (start, size) = (usize::from(self.start), usize::from(self.segment_size));
         let headers = start + usize::from(packet.get(start + 12)? >> 4) * 4;
@@ -107,7 +109,8 @@ impl GsoHeader {
         Some(())
     }
 
-    /// Makes a copy of the large packet's headers those of its part `number`.
+    /// Adjusts a copy of the large packet's headers for the segment `number`: length, IP id, sequence number, flags and
+    /// checksums.
     fn fix_headers(self, part: &mut [u8], number: usize, is_last: bool) {
         let (start, length) = (usize::from(self.start), part.len());
         if part[0] >> 4 == 4 {

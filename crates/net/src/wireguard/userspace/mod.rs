@@ -1,11 +1,12 @@
-//! WireGuard in a process of its own, for kernels that have none: `roost wireguard <link> <socket>`.
+//! User-space WireGuard for kernels that lack it: `roost wireguard <link> <socket>`.
 //!
-//! It is of nobody, as pods' shims are: an agent that ends, or is another version, interrupts nothing. It knows only what it is told
-//! through its socket, so one that was killed is started again and told everything anew. The link itself outlives it: addresses and
-//! routes stay, and what is sent meanwhile is lost instead of going another way in plain text.
+//! Like a pod's shim, the process runs detached, so stopping or upgrading the agent interrupts no traffic. It gets all its
+//! configuration through its socket, so a killed process is simply restarted and configured again. The TUN device outlives the
+//! process. Its addresses and routes stay, and packets sent meanwhile are lost instead of taking an unencrypted route.
 //!
-//! One thread moves packets both ways. What costs most is not the cipher but the way of each packet through the kernel, so large
-//! packets come from the link and go there, and datagrams leave and arrive by the dozen (`large`, `merge`, `outbox`, `udp`).
+//! One thread moves packets in both directions. The main cost is each packet's path through the kernel, not the cipher. The
+//! process therefore exchanges large offloaded packets with the TUN device, and sends and receives datagrams in batches (`large`,
+//! `merge`, `outbox`, `udp`).
 
 mod allowed_ips;
 mod checksum;
@@ -41,15 +42,15 @@ use std::{
 use tun::Tun;
 use udp::{Inbox, Udp};
 
-/// How often sessions are looked at. They are timed by seconds.
+/// The interval for checking the session timers, which count in seconds.
 const TIMER_INTERVAL: Duration = Duration::from_millis(250);
-/// First byte of a message that asks to prove an address.
+/// The message type of a cookie reply, which asks the sender to prove its address.
 const COOKIE: u8 = 3;
-/// Large packets that are taken from one side before the other has its turn.
+/// The number of reads in one direction before the other direction is served.
 const READS_PER_TURN: usize = 16;
 
-/// Carries a link until it is told to end, or the link is removed. Returns at once: what is left behind is a process of nobody. The
-/// exit code says whether it stands; if not, why is on standard error.
+/// Starts a detached daemon that serves a link until it receives a stop request or the link is removed. The command itself exits
+/// at once. Its exit code shows whether the daemon started, and any error is printed to standard error.
 pub fn main(arguments: &[OsString]) -> ExitCode {
     let [name, socket] = arguments else { return report_failure("usage: wireguard <link> <socket>") };
     let Some(name) = name.to_str() else { return report_failure("the link's name is no text") };
@@ -66,10 +67,11 @@ fn report_failure(why: &str) -> ExitCode {
 }
 
 fn start(name: &str, socket: &Path) -> Result<()> {
-    // The link first: the kernel gives it to one process only.
+    // Open the link first. The kernel gives it to only one process, which rules out a second daemon.
     let mut carrier = Forwarder::new(Tun::open(name)?)?;
     let control = Control::open(socket)?;
-    // Whoever called waits for the first process; the second goes on here. There is one thread yet.
+    // The caller waits only for the parent process, and the forked child continues here. Forking is safe because there is still
+    // only one thread.
     nix::unistd::daemon(false, false).map_err(|e| Error::kernel("leave the caller", e))?;
     let calls = control.listen()?;
     let ended = carrier.run(&calls);
@@ -77,7 +79,7 @@ fn start(name: &str, socket: &Path) -> Result<()> {
     ended
 }
 
-/// Everything between the link and its peers.
+/// Moves packets between the TUN device and the peers, encrypting and decrypting them.
 struct Forwarder {
     tun: Tun,
     udp: Udp,
@@ -88,7 +90,7 @@ struct Forwarder {
 }
 
 impl Forwarder {
-    /// One with a key and a port of no meaning, until it is told others.
+    /// Creates a forwarder with a random key and port, which the first update replaces.
     fn new(tun: Tun) -> Result<Self> {
         let peers = Peers::new(&PrivateKey::random());
         let (inbox, outbox, merger) = (Inbox::new(), Outbox::new(), Merger::new());
@@ -106,7 +108,8 @@ impl Forwarder {
             }
             while let Some(call) = calls.next() {
                 if matches!(call.request, Request::End) {
-                    // Who asked hears of the end when this process is gone, and its descriptors with it.
+                    // Leak the call, so that the client's connection closes only when this process has exited and released its
+                    // descriptors.
                     std::mem::forget(call);
                     return Ok(());
                 }
@@ -122,12 +125,12 @@ impl Forwarder {
     fn wait(&self, calls: &Calls, timeout: Duration) {
         let of = |descriptor| PollFd::new(descriptor, PollFlags::POLLIN);
         let mut all = [of(self.tun.as_fd()), of(self.udp.as_fd()), of(calls.as_fd())];
-        // One more, so that it is not a little too early.
+        // Add a millisecond, so that rounding does not wake the loop too early.
         let millis = u16::try_from(timeout.as_millis() + 1).unwrap_or(u16::MAX);
         let _ = poll(&mut all, PollTimeout::from(millis));
     }
 
-    /// From the link to peers. Says whether there may be more.
+    /// Forwards packets from the TUN device to the peers. Returns whether more may be waiting.
     fn forward_outbound(&mut self) -> Result<bool> {
         for _ in 0..READS_PER_TURN {
             let Some((header, packet)) = self.tun.read()? else {
@@ -141,7 +144,7 @@ impl Forwarder {
         Ok(true)
     }
 
-    /// From peers to the link. Says whether there may be more.
+    /// Forwards packets from the peers to the TUN device. Returns whether more may be waiting.
     fn forward_inbound(&mut self) -> bool {
         let mut inbound = Inbound {
             tun: &self.tun,
@@ -188,7 +191,7 @@ impl Forwarder {
     }
 }
 
-/// What a datagram passes.
+/// The parts of the [`Forwarder`] that process an inbound datagram.
 struct Inbound<'a> {
     tun: &'a Tun,
     udp: &'a mut Udp,
@@ -198,10 +201,10 @@ struct Inbound<'a> {
 }
 
 impl Inbound<'_> {
-    /// Takes one datagram. What is not from a peer, or damaged, or was here before, is nothing.
+    /// Processes one datagram. Datagrams that are not from a peer, are damaged or are replayed are dropped.
     fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
         let Some((number, peer)) = self.peers.sender(from, datagram, self.udp) else { return };
-        // Anybody can ask for a proof of an address: that says nothing about where the peer is.
+        // A cookie exchange is unauthenticated, so it must not update the peer's endpoint.
         let (packet, proves) = match peer.tunnel.decapsulate(Some(from.ip()), datagram, self.merger.spare_buffer()) {
             TunnResult::Err(_) => return,
             TunnResult::Done => (None, !is_cookie(datagram)),
@@ -222,7 +225,7 @@ impl Inbound<'_> {
     }
 }
 
-/// Whether a message asks to prove an address.
+/// Whether a message is a cookie reply.
 fn is_cookie(message: &[u8]) -> bool {
     message.first() == Some(&COOKIE)
 }

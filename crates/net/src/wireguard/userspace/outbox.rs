@@ -1,22 +1,24 @@
-//! What is on its way out: packets are encrypted one behind the other, and those of one size to one peer are sent by one call.
+//! Batches outbound datagrams. Packets are encrypted into one buffer, and those with the same size and peer are sent in one
+//! system call.
 
 use super::udp::Udp;
 use boringtun::noise::{Tunn, TunnResult};
 use std::net::SocketAddr;
 
-/// Bytes that are sent by one call: the most that a datagram over IPv6 could have, since to the kernel it is one at first.
+/// The maximum number of bytes in one send. The kernel first treats the batch as one datagram, so the limit for a datagram over
+/// IPv6 applies.
 const SENT_MAX: usize = 65_487;
-/// Datagrams that are sent by one call (`UDP_MAX_SEGMENTS`; newer kernels take 128).
+/// The maximum number of datagrams in one send (`UDP_MAX_SEGMENTS`; newer kernels allow 128).
 const DATAGRAMS_MAX: usize = 64;
-/// Room behind all that for one more, of any length.
+/// The extra buffer space after a full batch, for one more datagram of any length.
 const SPARE_BYTES: usize = 65_536 + 64;
 
-/// Datagrams that wait for each other.
+/// A batch of datagrams that have not been sent yet.
 pub struct Outbox {
     buffer: Vec<u8>,
     used: usize,
     to: Option<SocketAddr>,
-    /// Length of each; only the last may be shorter.
+    /// The length of each datagram in the batch. Only the last may be shorter.
     datagram_size: usize,
 }
 
@@ -25,8 +27,8 @@ impl Outbox {
         Self { buffer: vec![0; SENT_MAX + SPARE_BYTES], used: 0, to: None, datagram_size: 0 }
     }
 
-    /// Takes what a session makes in the room it is given, for a peer that is there. It is sent with what comes next, or by
-    /// [`Self::flush`]. Says whether that was anything.
+    /// Calls `make` to write a datagram into the buffer, and queues it for `to`. It is dropped if `to` is `None`, and otherwise
+    /// sent with later datagrams or by [`Self::flush`]. Returns whether `make` produced a datagram.
     pub fn enqueue<M>(&mut self, tunnel: &mut Tunn, to: Option<SocketAddr>, udp: &mut Udp, make: M) -> bool
     where
         M: for<'a> FnOnce(&mut Tunn, &'a mut [u8]) -> TunnResult<'a>,
@@ -45,14 +47,14 @@ impl Outbox {
             (self.to, self.datagram_size) = (Some(to), length);
         }
         self.used += length;
-        // A shorter one can only be the last.
+        // A shorter datagram must be the last of its batch.
         if length < self.datagram_size {
             self.flush(udp);
         }
         true
     }
 
-    /// Sends what waits.
+    /// Sends the queued datagrams.
     pub fn flush(&mut self, udp: &mut Udp) {
         if let Some(to) = self.to.take() {
             udp.send(to, &self.buffer[..self.used], self.datagram_size);

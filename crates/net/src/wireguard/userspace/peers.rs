@@ -1,4 +1,4 @@
-//! Who is at the other end: sessions, where each peer was last heard from, and what belongs to it.
+//! The peers of a user-space WireGuard link: their sessions, last endpoints and allowed subnets.
 
 use super::{allowed_ips::Subnets, outbox::Outbox, udp::Udp};
 use crate::wireguard::{
@@ -16,15 +16,15 @@ use std::{
     sync::Arc,
 };
 
-/// Attempts to begin a session that are answered in a second; who makes more is asked to prove its address first. Each is counted
-/// twice: before it is known whose it is, and by the peer's own part. It costs about a tenth of a millisecond.
+/// The rate limit for handshakes. Above it, senders must first prove their address with a cookie. Each handshake counts twice:
+/// once before its peer is identified, and once in that peer's session. One costs about 0.1 ms.
 const HANDSHAKES_PER_SECOND: u64 = 2 * 1000;
-/// The longest message that is no data: the beginning of a session.
+/// The size of the longest message other than data, which is the handshake initiation.
 const MESSAGE_MAX: usize = 148;
-/// A session's number has 24 bits for its peer.
+/// The maximum number of peers. A session index has 24 bits for the peer's number.
 const PEERS_MAX: usize = 1 << 24;
 
-/// One peer.
+/// One peer with its session state.
 pub struct Peer {
     key: PublicKey,
     pub tunnel: Tunn,
@@ -54,7 +54,7 @@ impl Peers {
         PublicKey(self.public.to_bytes())
     }
 
-    /// Takes another key: all sessions end, and new ones are begun at once.
+    /// Replaces the private key. This ends all sessions and immediately starts new ones.
     pub fn set_key(&mut self, private: &PrivateKey, udp: &mut Udp) {
         self.private = private.secret();
         self.public = x25519::PublicKey::from(&self.private);
@@ -65,7 +65,7 @@ impl Peers {
         }
     }
 
-    /// Does what is asked of one peer. One that is new is greeted at once, so that it forgets a session that we know nothing of.
+    /// Applies an update to one peer. A new peer gets a handshake at once, so that it drops any session with an earlier process.
     pub fn apply_update(&mut self, order: &PeerUpdate, udp: &mut Udp) {
         match order {
             PeerUpdate::Remove(key) => self.remove(key),
@@ -86,7 +86,7 @@ impl Peers {
         }
     }
 
-    /// Adds a peer, in the place of what was known of it.
+    /// Adds a peer, or replaces the entry `known` and keeps its endpoint. Returns the peer's number.
     fn add(&mut self, key: PublicKey, keep_alive: u16, known: Option<usize>) -> Option<usize> {
         let endpoint = known.and_then(|number| self.peers[number].as_ref()?.endpoint);
         let free = known.or_else(|| self.peers.iter().position(Option::is_none)).unwrap_or(self.peers.len());
@@ -109,18 +109,19 @@ impl Peers {
         }
     }
 
-    /// The peer to which a packet goes.
+    /// Returns the peer whose allowed subnets contain the packet's destination.
     pub fn route_packet(&mut self, packet: &[u8]) -> Option<&mut Peer> {
         let number = self.subnets.find(Tunn::dst_address(packet)?)?;
         self.peers.get_mut(number)?.as_mut()
     }
 
-    /// Whether what comes from this address may come from peer `number`.
+    /// Whether the peer `number` may send packets with the source address `from`.
     pub fn allows(&self, number: usize, from: IpAddr) -> bool {
         self.subnets.find(from) == Some(number)
     }
 
-    /// The peer that a datagram is from, if it says so rightly: data names a session, the beginning of one a key.
+    /// Identifies the peer that a datagram claims to be from. A handshake initiation carries the peer's key, and all other
+    /// messages carry a session index.
     pub fn sender(&mut self, from: SocketAddr, datagram: &[u8], udp: &mut Udp) -> Option<(usize, &mut Peer)> {
         let number = match Tunn::parse_incoming_packet(datagram).ok()? {
             Packet::PacketData(data) => data.receiver_idx as usize >> 8,
@@ -131,7 +132,8 @@ impl Peers {
         Some((number, self.peers.get_mut(number)?.as_mut()?))
     }
 
-    /// Who wants to begin a session. What is not meant for us costs a hash; who asks too often is told to prove its address.
+    /// Identifies the peer that sent a handshake initiation. Rejecting a message for another key costs one hash. Above the rate
+    /// limit, the sender gets a cookie reply instead.
     fn identify_initiator(&self, from: SocketAddr, datagram: &[u8], udp: &mut Udp) -> Option<usize> {
         let mut answer = [0; MESSAGE_MAX];
         match self.limiter.verify_packet(Some(from.ip()), datagram, &mut answer) {
@@ -147,7 +149,7 @@ impl Peers {
         }
     }
 
-    /// Sends what is due: beginnings of sessions, and what keeps ways open. To be called a few times each second.
+    /// Sends the handshakes and keepalives that are due. Call it a few times per second.
     pub fn tick(&mut self, udp: &mut Udp) {
         self.limiter.reset_count();
         for peer in self.peers.iter_mut().flatten() {
@@ -155,7 +157,7 @@ impl Peers {
         }
     }
 
-    /// What there is to say about each.
+    /// Returns the current state of each peer.
     pub fn state(&self) -> BTreeMap<PublicKey, PeerState> {
         let described = |(number, peer): (usize, &Peer)| {
             let (since, sent, received, ..) = peer.tunnel.stats();
@@ -174,7 +176,7 @@ impl Peers {
 }
 
 impl Peer {
-    /// Begins a session. A handshake that is under way may have the wrong key or endpoint, and is not waited for.
+    /// Sends a handshake initiation. A handshake in progress is replaced, because it may use an outdated key or endpoint.
     fn start_handshake(&mut self, udp: &mut Udp) {
         let mut message = [0; MESSAGE_MAX];
         let Some(to) = self.endpoint else { return };
@@ -191,18 +193,19 @@ impl Peer {
                     udp.send(to, due, due.len());
                 }
             }
-            // It has not answered for a minute and a half. Who wants a way kept open wants it again; others wait for a packet.
+            // The peer has not responded for 90 seconds. With a keepalive, retry now. Without one, the next packet starts a
+            // handshake.
             TunnResult::Err(WireGuardError::ConnectionExpired) if self.keep_alive > 0 => self.start_handshake(udp),
             _ => {}
         }
     }
 
-    /// Encrypts a packet.
+    /// Encrypts a packet and queues it in `outbox`.
     pub fn send(&mut self, packet: &[u8], outbox: &mut Outbox, udp: &mut Udp) {
         outbox.enqueue(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.encapsulate(packet, room));
     }
 
-    /// Encrypts what waited for a session.
+    /// Encrypts and queues the packets that were waiting for a session.
     pub fn send_waiting(&mut self, outbox: &mut Outbox, udp: &mut Udp) {
         while outbox.enqueue(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.decapsulate(None, &[], room)) {}
     }

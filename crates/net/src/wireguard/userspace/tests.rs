@@ -1,4 +1,4 @@
-//! What is divided and put together again is what it was, whatever its size.
+//! Tests that segmenting and coalescing preserve packets of any size.
 
 use super::{
     checksum::{fold, is_valid_tcp, sum, write_ipv4_checksum},
@@ -10,19 +10,20 @@ use std::io::IoSlice;
 
 const ACKNOWLEDGED: u8 = 0x10;
 
-/// Packets as the kernel gets them.
+/// A sink that records the packets that the kernel would receive.
 #[derive(Default)]
 struct RecordingSink(Vec<(GsoHeader, Vec<u8>)>);
 
 impl Sink for RecordingSink {
     fn write(&mut self, header: GsoHeader, parts: &[IoSlice<'_>]) {
         let packet = parts.iter().flat_map(|part| part.iter().copied()).collect();
-        // As bytes and back, as it is handed over.
+        // Encode and decode the header, as happens on its way to the kernel.
         self.0.push((GsoHeader::read(header.write()), packet));
     }
 }
 
-/// A TCP packet as the kernel hands it over: large, with a checksum that is but begun.
+/// Builds a large TCP packet as the kernel passes it, without a complete checksum. Returns the size of its headers, and the
+/// packet.
 fn large_packet(is_v6: bool, options: usize, content: &[u8]) -> (usize, Vec<u8>) {
     let start = if is_v6 { 40 } else { 20 };
     let mut packet = vec![0; start + 20 + options * 4];
@@ -39,7 +40,7 @@ fn large_packet(is_v6: bool, options: usize, content: &[u8]) -> (usize, Vec<u8>)
         packet[12..20].copy_from_slice(&[10, 0, 0, 1, 10, 0, 0, 2]);
         write_ipv4_checksum(&mut packet[..20]);
     }
-    // A sequence number that goes over its end soon.
+    // Use a sequence number that wraps around soon.
     packet[start + 4..start + 8].copy_from_slice(&0xffff_fff0_u32.to_be_bytes());
     packet[start + 12] = (5 + options as u8) << 4;
     packet[start + 13] = ACKNOWLEDGED | PUSH;
@@ -78,7 +79,7 @@ proptest! {
         prop_assert_eq!(pushed, 1);
 
         let again = merge_all(&parts);
-        // At most 64 are put together.
+        // At most 64 packets are coalesced into one.
         prop_assert_eq!(again.len(), parts.len().div_ceil(64));
         let parts_again: Vec<_> = again.iter().flat_map(|(header, packet)| segment_all(*header, packet)).collect();
         prop_assert!(parts_again.iter().map(|part| &part[start..]).eq(parts.iter().map(|part| &part[start..])));
@@ -105,11 +106,11 @@ fn unrelated_damaged_or_reordered_packets_are_not_merged() {
         parts[1][at] = value;
         merge_all(&parts)
     };
-    // A damaged byte is for the receiver to find: it gets the packet as it came.
+    // A corrupted packet is passed on unchanged, so that the receiver can detect the corruption.
     let damaged = change(headers + 5, 8);
     assert_eq!(damaged.len(), 3);
     assert!(!is_valid_tcp(&damaged[1].1, 20));
-    // Another port; another acknowledgement.
+    // Packets with a different port or acknowledgement number are not coalesced.
     assert_eq!((change(21, 1).len(), change(30, 1).len()), (3, 3));
     let swapped = merge_all(&[parts[1].clone(), parts[0].clone(), parts[2].clone()]);
     assert_eq!(swapped.len(), 3);

@@ -1,4 +1,5 @@
-//! The socket to all peers. Datagrams of one size to one peer are handed to the kernel as one, and come so (`UDP_SEGMENT`, `UDP_GRO`).
+//! The UDP socket for all peers. Datagrams with the same size and peer are sent and received in batches (`UDP_SEGMENT`,
+//! `UDP_GRO`).
 
 use crate::error::{Error, Result};
 use nix::{
@@ -15,35 +16,35 @@ use std::{
     os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd},
 };
 
-/// Room for what comes while we are busy: some milliseconds at 10 Gbit/s.
+/// The size of the socket buffers, which hold a few milliseconds of traffic at 10 Gbit/s while the thread is busy.
 const SOCKET_BUFFER: usize = 8 << 20;
-/// The longest datagram, or several of them.
+/// The size of the receive buffer, which holds the longest datagram or a batch of shorter ones.
 const BUFFER_BYTES: usize = 65_536;
 
 /// A UDP socket for IPv6 and IPv4.
 pub struct Udp {
     socket: OwnedFd,
     is_v6: bool,
-    /// The kernel divides what is sent. Not if a link on the way cannot make checksums.
+    /// Whether the kernel can segment batches. It cannot if the outgoing link has no checksum offload.
     has_gso: bool,
 }
 
-/// What was received: datagrams of one size, the last of which may be shorter.
+/// A received batch of datagrams with the same size. Only the last may be shorter.
 pub struct Received<'a> {
     pub from: SocketAddr,
     pub datagrams: std::slice::Chunks<'a, u8>,
 }
 
 impl Udp {
-    /// Listens at all addresses; port 0 is any that is free.
+    /// Binds to `port` on all addresses. Port 0 selects any free port.
     pub fn open(port: u16) -> Result<Self> {
         let failed = |error: Errno| Error::kernel(format!("listen on UDP port {port}"), error);
         let (socket, is_v6) = match Self::bind_v6(port) {
-            // A kernel without IPv6.
+            // Fall back to IPv4 on a kernel without IPv6.
             Err(Errno::EAFNOSUPPORT | Errno::EADDRNOTAVAIL) => (Self::bind_v4(port).map_err(failed)?, false),
             socket => (socket.map_err(failed)?, true),
         };
-        // Each is worth something, and none is needed.
+        // These options only improve performance, so failures are ignored.
         let _ = setsockopt(&socket, sockopt::RcvBufForce, &SOCKET_BUFFER);
         let _ = setsockopt(&socket, sockopt::SndBufForce, &SOCKET_BUFFER);
         let _ = setsockopt(&socket, sockopt::UdpGroSegment, &true);
@@ -64,17 +65,19 @@ impl Udp {
         Ok(own)
     }
 
-    /// The port it listens on.
+    /// Returns the local port, or 0 if it cannot be read.
     pub fn port(&self) -> u16 {
         let own = getsockname::<SockaddrStorage>(self.socket.as_raw_fd()).ok();
         own.and_then(|own| Some(address(&own)?.port())).unwrap_or(0)
     }
 
-    /// Sends datagrams of `each` bytes, the last of which may be shorter. What cannot be sent is lost, as everywhere on its way.
+    /// Sends datagrams of `each` bytes, of which the last may be shorter. Datagrams that cannot be sent are dropped, like any
+    /// lost UDP packet.
     pub fn send(&mut self, to: SocketAddr, datagrams: &[u8], each: usize) {
         if datagrams.len() > each && self.has_gso {
             match self.send_once(to, datagrams, Some(each as u16)) {
-                // A link that makes no checksums says so each time; a way that is too narrow may get wider.
+                // `EIO` means that the link has no checksum offload, which is permanent. The errors below mean that the path MTU
+                // is too small, which may change.
                 Err(Errno::EIO) => self.has_gso = false,
                 Err(Errno::EINVAL | Errno::EMSGSIZE) => {}
                 _ => return,
@@ -102,7 +105,7 @@ impl AsFd for Udp {
     }
 }
 
-/// Lets routers divide what is too long for a way between servers, as the kernel's WireGuard does. Best effort.
+/// Lets routers fragment datagrams that exceed the path MTU, as the kernel's WireGuard does. This is best effort.
 fn allow_fragmentation(socket: &OwnedFd) {
     let no = libc::IP_PMTUDISC_DONT;
     let length = size_of_val(&no) as libc::socklen_t;
@@ -110,7 +113,7 @@ fn allow_fragmentation(socket: &OwnedFd) {
     unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, (&raw const no).cast(), length) };
 }
 
-/// Where datagrams are received.
+/// The buffers for receiving datagrams.
 pub struct Inbox {
     buffer: Vec<u8>,
     control: Vec<u8>,
@@ -121,7 +124,7 @@ impl Inbox {
         Self { buffer: vec![0; BUFFER_BYTES], control: cmsg_space!(i32) }
     }
 
-    /// The next datagrams; None while there are none.
+    /// Receives the next batch of datagrams. Returns `None` if none is waiting.
     pub fn receive(&mut self, udp: &Udp) -> Option<Received<'_>> {
         let mut parts = [IoSliceMut::new(&mut self.buffer)];
         let received =

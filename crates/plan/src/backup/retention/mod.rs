@@ -1,6 +1,6 @@
 //! Decides which snapshots of a backup have expired.
 //!
-//! The rules by count and by period are those of `restic forget`. Holds ([`super::hold`]) come on top of them.
+//! The rules by count and by period match those of `restic forget`. Holds ([`super::hold`]) keep additional restore points.
 
 use super::hold::{self, Finding, Inventory};
 use api::{
@@ -10,30 +10,32 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// The outcome of retention.
+/// The result of applying the retention rules.
 #[derive(Debug)]
 pub struct Expiry {
     /// The ids of the snapshots to remove.
     pub expired: Vec<String>,
-    /// The holds in force, oldest first.
+    /// The active holds, oldest first.
     pub held: Vec<Hold>,
 }
 
-/// Everything that retention depends on, beside the snapshots.
+/// The inputs of the retention rules, other than the snapshots themselves.
 #[derive(Clone, Copy)]
 pub struct Retention<'a> {
     /// Only snapshots of this series expire.
     pub series: &'a Series,
-    /// The numbers of points to keep.
+    /// The backup's spec, which sets how many restore points to keep.
     pub spec: &'a Backup,
-    /// The last proven point, and the holds that were released.
+    /// The backup's status, which records the last proven restore point and the released holds.
     pub status: &'a Status,
-    /// Points from after this time were made with a wrong clock. They stay, and displace no others.
+    /// The current time. Restore points with a later time were created with a wrong clock. They are kept and do not count towards
+    /// the limits.
     pub now: Timestamp,
 }
 
 impl Retention<'_> {
-    /// Applies the rules. Incomplete points never displace complete ones, and the last proven point stays.
+    /// Applies the retention rules. An incomplete restore point never causes a complete one to expire, and the last proven point
+    /// is always kept.
     pub fn apply(self, snapshots: &[ResticSnapshot]) -> Expiry {
         let own = Point::from_snapshots(snapshots).into_iter().filter(|point| point.series == *self.series);
         let (points, future): (Vec<_>, Vec<_>) = own.partition(|point| point.time <= self.now);
@@ -62,10 +64,10 @@ impl Retention<'_> {
     }
 }
 
-/// Holds are derived from the repository in every run. So the point that shows a loss stays when no other kept point shows it,
-/// for example after an emptied volume has filled up again.
+/// Adds to `kept` the restore points that are the only remaining evidence of a data loss, for example after an emptied volume has
+/// filled up again. Holds are recomputed from the repository in every run, and would disappear without that evidence.
 fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>], findings: &[Finding<'_>]) {
-    // Each round but the last keeps one more witness.
+    // Each iteration except the last keeps one more witness, so the number of findings bounds the loop.
     for _ in findings {
         let remaining = hold::find_losses(&inventories.iter().filter(|one| kept.contains(&one.point.time)).collect::<Vec<_>>());
         let is_forgotten = |finding: &&Finding<'_>| {
@@ -76,10 +78,10 @@ fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>],
     }
 }
 
-/// The times that the counts of a backup keep. `times` is ordered newest first.
+/// Returns the times of the restore points that the backup's `keep*` settings retain. `times` is ordered newest first.
 ///
-/// Each count keeps the newest point of that many periods. Periods without a point are not counted. If a count is not used up,
-/// it keeps the oldest point too.
+/// Each setting keeps the newest point of that many periods. Periods without a point are not counted. If there are fewer periods
+/// than the setting allows, the oldest point is kept too.
 fn retained_by_policy(times: &[Timestamp], spec: &Backup) -> BTreeSet<Timestamp> {
     let mut kept: BTreeSet<_> = times.iter().copied().take(spec.keep as usize).collect();
     for (period, count) in [(Period::Day, spec.keep_daily), (Period::Week, spec.keep_weekly), (Period::Month, spec.keep_monthly)]

@@ -1,4 +1,4 @@
-//! Examples and laws of retention: the rules by count and period, and holds.
+//! Example and property tests for retention: the rules by count and period, and holds.
 
 use super::*;
 use api::{
@@ -23,7 +23,8 @@ fn saved_snapshot(series: &Series, time: u64, parts: Option<usize>) -> ResticSna
     ResticSnapshot { id: format!("{time:08}"), hostname: "s1".into(), tags }
 }
 
-/// The volume `data` with one file, or none if it is empty. Its content differs from that of every other run.
+/// Returns the stats of a volume named `data` with one file, or none if `size` is 0. `History` later gives it a digest that is
+/// unique to the run.
 fn volume(born: u64, size: u64) -> VolumeStats {
     let files = Some(u64::from(size > 0));
     VolumeStats { name: "data".into(), size: Bytes(size), files, born: Some(born), ..VolumeStats::default() }
@@ -155,8 +156,9 @@ fn weeks_begin_on_monday_and_months_follow_the_calendar() {
     assert_eq!(number(Period::Month, "2023-12-31T23:59:59Z") + 1, number(Period::Month, "2024-01-01T00:00:00Z"));
 }
 
-/// The rule as restic's manual states it, for one point: it is the last of its period, and fewer than `count` later periods have a
-/// point. The oldest point stays while fewer than `count` periods have one. Days and months are read from the printed date.
+/// A reference implementation of the rule in restic's manual. A point is kept if it is the last of its period and fewer than
+/// `count` later periods have a point. The oldest point is kept while fewer than `count` periods have one. Days and months are
+/// taken from the formatted date.
 fn restic_keeps(time: Timestamp, times: &[Timestamp], spec: &Backup) -> bool {
     let day = |time: Timestamp| time.to_string()[..10].to_owned();
     let month = |time: Timestamp| time.to_string()[..7].to_owned();
@@ -172,7 +174,7 @@ fn restic_keeps(time: Timestamp, times: &[Timestamp], spec: &Backup) -> bool {
     by_period || later.len() < spec.keep as usize
 }
 
-/// Times from late 2023 on, newest first, that are between an hour and six weeks apart.
+/// Generates times from late 2023 onwards, newest first, between one hour and six weeks apart.
 fn times() -> impl Strategy<Value = Vec<Timestamp>> {
     vec(prop_oneof![1..30u64, 1..200u64, 1..1000u64], 0..40).prop_map(|gaps| {
         let hours = gaps.into_iter().scan(473_000, |hour, gap| {

@@ -1,7 +1,7 @@
-//! A database is a container with a volume on the primary's server, and another on the replica's.
+//! Expands a database resource into a container with a volume on the primary's server, and another on the replica's server.
 //!
-//! The primary's container has the record's name. A promotion makes that container anew on the replica's server, where it finds the
-//! replica's data in the volume of the same name. So the name always leads to the primary.
+//! The primary's container has the resource's name. A promotion recreates that container on the replica's server, where it finds
+//! the replica's data in the volume of the same name. The name therefore always resolves to the primary.
 
 pub mod clients;
 mod sql;
@@ -30,12 +30,14 @@ use api::{
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
-/// Recovery after a crash, and a replica's first copy, take as long as the data is large.
+/// The health check's start period. It is long because crash recovery and a replica's initial copy take time in proportion to the
+/// data size.
 const START_PERIOD: Span = Span::seconds(86_400);
-/// A clean shutdown writes all changed pages.
+/// The grace period for stopping a database. A clean shutdown has to write all dirty pages.
 const STOP_GRACE: Span = Span::seconds(120);
 
-/// Fills in the allowed ranges and the history. Refuses a move that is not a safe promotion.
+/// Validates a database spec, and fills in its allowed ranges and its history. Rejects a change of server that is not a safe
+/// promotion.
 pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
     let (name, now) = (&record.name, record.changed);
     replica_name(name)?;
@@ -67,7 +69,8 @@ pub fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option
     upgrade::admit(state, record, spec, before)
 }
 
-/// A replica takes over only with a whole copy, and only when the primary takes no more writes, as far as anybody can know.
+/// Checks that the replica can be promoted. It must have a complete copy of the data, and the primary must be stopped or on a
+/// lost server.
 fn check_promotion(state: &ClusterState, name: &Name, before: &Db, to: &Name) -> Result<()> {
     if before.replica.as_ref() != Some(to) {
         return Err(Error::usage(format!("{name} has no replica on {to}, and its data is on {}", before.server)));
@@ -93,7 +96,7 @@ fn placement<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Placem
     state.container_plans.get(container)?.placement.as_ref()
 }
 
-/// The report about a container, unless it is about the run before a restart that was asked for.
+/// Returns a container's report, unless the report predates the latest requested restart.
 fn current_report<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a InstanceReport> {
     let spec = state.containers.get(container)?;
     let at = placement(state, container).filter(|at| at.belongs_to(spec.created))?;
@@ -108,17 +111,17 @@ fn subnet(state: &ClusterState, server: &Name) -> Option<Ipv4Net> {
     state.servers.get(server).map(|server| server.subnet)
 }
 
-/// Whether this is the name of an instance that has a replica.
+/// Whether the database with this name has a replica.
 pub fn has_replica(state: &ClusterState, name: &Name) -> bool {
     state.records.get(Kind::Db, name).is_some_and(|record| matches!(&record.spec, Spec::Db(db) if db.replica.is_some()))
 }
 
-/// The address of an instance's replica, which the primary's firewall admits.
+/// Returns the address of a database's replica, which the primary's firewall allows.
 pub fn replica_address(state: &ClusterState, name: &Name) -> Option<Ipv4Addr> {
     placement(state, &replica_name(name).ok()?).map(|at| at.address)
 }
 
-/// What it comes to.
+/// Expands a database into the containers of its primary, its replica and, during an upgrade, the upgrade helper.
 pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     let mut out = Expansion::default();
     let name = &record.name;
@@ -144,7 +147,8 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     primary.allow.extend(spec.replica.as_ref().and(replica_address(state, name)).map(Ipv4Net::from));
     let power = if spec.stopped { Power::Off } else { Power::On };
     if starting.is_some_and(|upgrade| upgrade.major) {
-        // A failed start returns to the old data, which would lose what a client had written meanwhile.
+        // Keep clients out. If the new version fails to start, the database returns to the old data, which would lose their
+        // writes.
         primary.allow = vec![Ipv4Net::from(Ipv4Addr::LOCALHOST)];
     }
     let primary = on(&spec.server, spec.history.primary, primary);
@@ -157,7 +161,7 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     out
 }
 
-/// The instance as it is after an upgrade.
+/// Returns the database spec with the image and settings of an upgrade applied.
 fn upgraded_spec(spec: &Db, upgrade: &Upgrade) -> Db {
     let mut next = Db { image: upgrade.image.clone(), ..spec.clone() };
     next.settings.extend(upgrade.settings.clone());
@@ -170,7 +174,7 @@ fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mu
     let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
     let main = config_dir(state, &record.name, spec, "upgrade").into_container(&name, &upgrade.image, out);
     let mut main = ContainerTemplate { health: None, ..configure_container(main, &record.name, spec) };
-    // The helper has the primary's limits. It reserves next to nothing, since the primary is idle while the helper works.
+    // The helper has the primary's limits. It reserves almost nothing, because the primary is idle while the helper works.
     main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));
     main.limits.cpu_reservation = spec.limits.cpu.map(|_| Cpu(10));
     let template = PodTemplate { stop_grace: Span::seconds(0), ..PodTemplate::new(main) };
@@ -178,7 +182,7 @@ fn add_upgrade_helper(state: &ClusterState, record: &Record, spec: &Db, out: &mu
     out.containers.push(ContainerSpec { name, server, created: upgrade.started, ..container_spec(record, template) });
 }
 
-/// The files with which a running container tries these settings, limits and certificate.
+/// Returns the files that a running database container needs to validate the settings, limits and certificate of this spec.
 pub fn database_validation_files(spec: &Db) -> Vec<(String, ProjectedText)> {
     let mut dir = ConfigDir::new("");
     add_settings(&mut dir, spec);
@@ -238,10 +242,11 @@ fn configure_container(mut main: ContainerTemplate, name: &Name, spec: &Db) -> C
         timeout: Span::seconds(10),
         ..HealthCheck::new(Probe::Command(control_command(&["ready"])))
     });
-    // As the first process PostgreSQL would take the end of any orphan for a crash. On TERM it would wait for every client.
+    // As PID 1, PostgreSQL would treat the exit of any orphaned process as a crash. On SIGTERM it would wait for every client to
+    // disconnect.
     main.tuning.init = true;
     main.tuning.stop_signal = Some(if engine == Engine::Postgresql { "INT" } else { "TERM" }.to_owned());
-    // Parallel queries of PostgreSQL need more than the usual 64M. Only what is used takes memory.
+    // PostgreSQL's parallel queries need more than the default 64M of shared memory. Only the part in use consumes memory.
     main.tuning.shm = Some(Bytes(1 << 30));
     main
 }

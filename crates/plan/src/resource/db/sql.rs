@@ -1,17 +1,19 @@
-//! SQL that makes the users and databases of an instance equal to its spec, however often it runs. Names were validated.
+//! Generates idempotent SQL that makes the users and databases of a database instance match its spec. All names have already been
+//! validated.
 //!
-//! Passwords are in none of it: the script reads them from their files. Users that somebody made by hand are left alone.
+//! The SQL contains no passwords: the control script reads them from their files. Manually created users are left alone.
 
 use api::resource::Db;
 use ipnet::Ipv4Net;
 
-/// The user that a replica connects as.
+/// The database user that a replica connects as.
 const REPLICA_USER: &str = "roost_replica";
 
-/// MariaDB's own rule about who connects from where: the statement that it runs for each new connection. `replica` is the subnet of the
-/// replica's server.
+/// Generates MariaDB's `init_connect` statement, which runs for each new connection and rejects clients outside the allowed
+/// ranges. `replica` is the subnet of the replica's server.
 ///
-/// The ranges are not in the accounts' host names. Views and triggers belong to `user@host`, and would break when a range changes.
+/// The ranges are not put into the accounts' host names, because views and triggers belong to `user@host` and would break when a
+/// range changes.
 pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
     let within = |range: &Ipv4Net| {
         format!(
@@ -27,7 +29,8 @@ pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
     )
 }
 
-/// For MariaDB. The variable of a user's name has the hash of the password. A user who was removed is locked: what it defined works on.
+/// Generates the SQL for MariaDB. It expects each user's password hash in a variable named after the user. A removed user is
+/// locked instead of dropped, so that the objects it defined keep working.
 pub fn mysql(spec: &Db) -> String {
     let mut text = "CREATE TABLE IF NOT EXISTS roost_users (user VARCHAR(32) PRIMARY KEY) ENGINE = InnoDB;\n".to_owned();
     text.extend(spec.databases.iter().map(|database| format!("CREATE DATABASE IF NOT EXISTS `{database}`;\n")));
@@ -44,7 +47,7 @@ pub fn mysql(spec: &Db) -> String {
         );
     }
     for (user, own) in &spec.users {
-        // In a grant, `_` stands for any character.
+        // Escape `_`, which is a wildcard in a grant.
         text.extend(
             own.databases.iter().map(|database| format!("GRANT ALL ON `{}`.* TO `{user}`;\n", database.replace('_', "\\_"))),
         );
@@ -58,7 +61,7 @@ pub fn mysql(spec: &Db) -> String {
     text + &for_each(&stale, "CONCAT('ALTER USER IF EXISTS `', found.user, '` ACCOUNT LOCK')")
 }
 
-/// A list for `IN`, which takes no empty one.
+/// Formats a list for SQL's `IN`. The list always starts with an empty string, because `IN` rejects an empty list.
 fn in_list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     format!("(''{})", names.into_iter().map(|name| format!(", '{name}'")).collect::<String>())
 }
@@ -71,13 +74,15 @@ fn ensure_role(name: &str, rights: &str) -> String {
     format!("SELECT 'CREATE ROLE \"{name}\"' WHERE to_regrole('\"{name}\"') IS NULL \\gexec\nALTER ROLE \"{name}\" {rights};\n")
 }
 
-/// For psql. Each database belongs to a role of its own, which its users act as: so all of them can change all of its tables.
+/// Generates the psql script for PostgreSQL. Each database is owned by its own role, which its users assume, so that all of them
+/// can alter all of its tables.
 pub fn postgresql(spec: &Db) -> String {
-    // The script reads the first line, and takes over those of these databases that an administrator has created.
+    // The control script reads the first line, and takes over any of these databases that an administrator has already created.
     let names: Vec<&str> = spec.databases.iter().map(String::as_str).collect();
     let mut text = format!("-- databases: {}\n", names.join(" "));
     text += &[ensure_role(REPLICA_USER, "LOGIN REPLICATION"), ensure_role("roost_users", "NOLOGIN")].concat();
-    // A client of the template blocks new databases, and what it leaves there would be in them.
+    // A client connected to the template database blocks `CREATE DATABASE`, and anything it creates there would be copied into
+    // new databases.
     text += "REVOKE ALL ON DATABASE template1 FROM PUBLIC;\n";
     for database in &spec.databases {
         text += &ensure_role(&format!("roost_owner_{database}"), "NOLOGIN");
@@ -87,7 +92,7 @@ pub fn postgresql(spec: &Db) -> String {
              REVOKE ALL ON DATABASE \"{database}\" FROM PUBLIC;\n"
         );
     }
-    // All rights are taken and given in one transaction, so no client sees a gap.
+    // All privileges are revoked and granted again in one transaction, so that no client sees a gap.
     text += "BEGIN;\nSELECT format('REVOKE %s FROM %s', roleid::regrole, member::regrole), format('ALTER ROLE %s NOLOGIN', member::regrole) \
              FROM pg_auth_members WHERE pg_get_userbyid(roleid) LIKE 'roost\\_%' \
              AND member IN (SELECT member FROM pg_auth_members WHERE roleid = 'roost_users'::regrole) \\gexec\n";
@@ -101,7 +106,8 @@ pub fn postgresql(spec: &Db) -> String {
     text + "COMMIT;\n" + &replication_slot(spec.replica.is_some())
 }
 
-/// The slot that keeps the log for the replica. One that has lost its log is made anew, for the next replica.
+/// Generates the SQL that creates or drops the replication slot, which retains the WAL for the replica. A slot that has lost its
+/// WAL is recreated for the next replica.
 fn replication_slot(is_wanted: bool) -> String {
     let slot = format!("FROM pg_replication_slots WHERE slot_name = '{REPLICA_USER}'");
     if !is_wanted {
@@ -115,10 +121,11 @@ fn replication_slot(is_wanted: bool) -> String {
     )
 }
 
-/// The rules for the socket inside the container. The role roost_loader exists only while a dump is loaded.
+/// The `pg_hba.conf` rules for the Unix socket inside the container. The role `roost_loader` exists only while a dump is being
+/// loaded.
 const LOCAL_RULES: &str = "local roost_scratch roost_loader trust\nlocal all all peer\n";
 
-/// PostgreSQL's own rules about who connects from where.
+/// Generates PostgreSQL's `pg_hba.conf`, which lists the addresses that clients and the replica may connect from.
 pub fn hba(spec: &Db, replica: Option<Ipv4Net>) -> String {
     let clients = spec.allow.iter().map(|range| format!("host all all {range} scram-sha-256\n"));
     let replica = replica.map(|range| format!("host replication {REPLICA_USER} {range} scram-sha-256\n"));

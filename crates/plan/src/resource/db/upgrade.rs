@@ -1,8 +1,9 @@
-//! The state machine that takes a database instance to another image.
+//! The state machine that upgrades a database instance to another image.
 //!
-//! A helper container with the new image shares the primary's volume. It checks the new engine while the primary serves. For a major
-//! version, the primary then restarts without a network, and the helper converts a copy of its data. The firewall keeps clients out until
-//! the new version is healthy, so a failure in any phase can return to the old data without losing a write.
+//! A helper container with the new image shares the primary's volume. It checks the new engine while the primary keeps serving
+//! clients. For a major version, the primary then restarts without a network, and the helper converts a copy of its data. The
+//! firewall keeps clients out until the new version is healthy, so a failure in any phase can return to the old data without
+//! losing a write.
 
 use super::{current_report, is_ready, part_name};
 use api::{
@@ -15,7 +16,8 @@ use api::{
     },
 };
 
-/// The longest time for the checks, which include copying the image to the server, and for the first start of the new version.
+/// The timeout for an upgrade's checks, which include copying the image to the server, and for the first start of the new
+/// version.
 const STEP_TIMEOUT: Span = Span::seconds(1_800);
 
 /// The name of the container that checks the new image and converts the data.
@@ -23,7 +25,8 @@ pub fn upgrade_helper(name: &Name) -> Result<Name> {
     part_name(name, "upgrade")
 }
 
-/// Starts the upgrade that a changed image asks for, or carries out the requested action. Refuses changes that would disturb an upgrade.
+/// Starts an upgrade if the image changed, or carries out the requested cancel, rollback or finalise action. Rejects changes that
+/// would disturb a running upgrade.
 pub(super) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
     let (name, action) = (&record.name, spec.upgrades.action);
     spec.upgrades = before.upgrades.clone();
@@ -81,7 +84,8 @@ fn start_upgrade(state: &ClusterState, record: &Record, mut spec: Db, before: &D
     let is_crashing = current_report(state, name)
         .is_some_and(|report| !report.is_ready() && (is_down(report.phase) || report.exit_code.is_some_and(|code| code != 0)));
     if is_crashing && !before.stopped {
-        // Another image may be the repair. The container refuses data that its engine cannot read.
+        // The new image may be what fixes the crash, so switch to it directly. The container rejects data that its engine cannot
+        // read.
         spec.history.upgrades += 1;
         spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Done));
         return Ok(spec);
@@ -103,7 +107,7 @@ fn roll_back(record: &Record, mut spec: Db) -> Result<Db> {
     Ok(spec)
 }
 
-/// Ends the running upgrade. A primary that has left its normal service restarts with the old image.
+/// Marks the running upgrade as failed. A primary that was already restarted for the upgrade restarts with the old image.
 fn fail(mut db: Db, reason: &str) -> Db {
     if let Some(upgrade) = &mut db.upgrades.latest {
         db.history.primary_restarts += u32::from(upgrade.phase != UpgradePhase::Checking);
@@ -117,16 +121,17 @@ const fn is_down(phase: Phase) -> bool {
     matches!(phase, Phase::BackOff | Phase::Failed)
 }
 
-/// Why a container does not run, if it has failed.
+/// Returns the failure message and last log lines of a container that has failed or is in back-off.
 fn crash_message(state: &ClusterState, container: &Name) -> Option<String> {
     let report = current_report(state, container).filter(|report| is_down(report.phase))?;
     let lines: Vec<&str> = report.message.iter().chain(&report.last_lines).map(String::as_str).collect();
     Some(format!("{container} does not start\n{}", lines.join("\n")))
 }
 
-/// The instance after the next step of its running upgrade, or None if there is no step to take now.
+/// Returns the database spec after the next step of its running upgrade, or `None` if no step is due.
 ///
-/// `helper_state` is the output of the helper's `upgrade_state`: a word, followed by lines with a message or with settings.
+/// `helper_state` is the output of the helper's `upgrade_state` command: a status word, followed by lines with a message or with
+/// settings.
 pub fn advance_upgrade(state: &ClusterState, record: &Record, helper_state: Option<&str>, now: Timestamp) -> Option<Db> {
     let Spec::Db(db) = &record.spec else { return None };
     let (name, upgrade) = (&record.name, db.upgrades.active()?);
@@ -169,7 +174,7 @@ fn apply_helper_state(mut db: Db, state: &str) -> Option<Db> {
     Some(db)
 }
 
-/// Makes the new image that of the instance. The replica has run the old image so far, and follows now.
+/// Completes the upgrade by switching the spec to the new image. The replica, which has run the old image so far, switches now.
 fn complete(mut db: Db, upgrade: &Upgrade, now: Timestamp) -> Db {
     let image = std::mem::replace(&mut db.image, upgrade.image.clone());
     if upgrade.major {
@@ -177,7 +182,7 @@ fn complete(mut db: Db, upgrade: &Upgrade, now: Timestamp) -> Db {
         db.settings.extend(upgrade.settings.clone());
         db.history.replica = now;
     }
-    // The primary has had this restart already, so its sum stays the same.
+    // The primary has already restarted with the new image, so keep the sum of its restart counters unchanged.
     db.history.upgrades += 1;
     db.history.primary_restarts = db.history.primary_restarts.saturating_sub(1);
     db.upgrades.latest = Some(Upgrade { phase: UpgradePhase::Done, message: String::new(), ..upgrade.clone() });

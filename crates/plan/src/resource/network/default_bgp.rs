@@ -1,4 +1,4 @@
-//! BGP in the cluster's first network. That network has no record: its settings are part of the cluster's.
+//! BGP settings of the cluster's default network. That network has no resource record: its settings are part of the cluster spec.
 
 use super::segment;
 use crate::resource::network;
@@ -10,13 +10,13 @@ use api::{
     spec::ClusterSpec,
 };
 
-/// A server's BGP sessions for the first network. None: that has another type.
+/// Returns a server's BGP sessions for the default network, or `None` if that network does not use BGP.
 pub(crate) fn speaker(state: &ClusterState, own: &ServerSpec) -> Option<BgpSpeaker> {
     let cluster = state.cluster.as_ref().filter(|cluster| cluster.network == NetworkType::Bgp)?;
     segment::speaker(state, &Network { bgp: cluster.bgp.clone(), ..Network::default() }, own)
 }
 
-/// The cluster with its first network changed to `spec`. Only the settings of BGP can change.
+/// Returns the cluster spec with its default network changed to `spec`. Only the BGP settings can change.
 pub fn set_default_network(state: &ClusterState, spec: &Network) -> Result<ClusterSpec> {
     let record = network::default_network(state);
     let (Some(cluster), Some((name, before))) = (state.cluster.as_deref(), record.as_ref().and_then(network::as_network)) else {

@@ -1,4 +1,4 @@
-//! Networks: what stands against one, and which subnet and number it gets.
+//! Validates network resources, and allocates their subnets and network numbers.
 
 pub mod default_bgp;
 pub mod rule;
@@ -18,14 +18,14 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Subnets that nobody has asked for are taken from here, where few machines have addresses.
+/// The range from which a subnet is allocated when the user specifies none. Few machines have addresses in it.
 const SUBNET_POOL: &str = "10.128.0.0/9";
-/// Names that mean something else where a network is named.
+/// Names that a network cannot have, because they already have a meaning wherever a network is specified.
 const RESERVED_NAMES: [&str; 4] = [DEFAULT, "bridge", "host", "none"];
-/// Numbers have 24 bits (RFC 7348, section 5).
+/// The exclusive upper bound of network numbers, which are 24-bit VXLAN identifiers (RFC 7348, section 5).
 const NUMBER_LIMIT: u32 = 1 << 24;
 
-/// The spec of a network.
+/// Returns the spec of the user-created network with this name.
 pub(crate) fn by_name<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Network> {
     match &state.records.get(Kind::Network, name)?.spec {
         Spec::Network(network) => Some(network),
@@ -37,7 +37,7 @@ pub(crate) fn all(state: &ClusterState) -> impl Iterator<Item = (&Name, &Network
     state.records.of_kind(Kind::Network).filter_map(|record| as_network(record))
 }
 
-/// The name and the spec of a record that is a network.
+/// Returns the record's name and spec if the record is a network.
 pub(super) const fn as_network(record: &Record) -> Option<(&Name, &Network)> {
     match &record.spec {
         Spec::Network(network) => Some((&record.name, network)),
@@ -45,29 +45,29 @@ pub(super) const fn as_network(record: &Record) -> Option<(&Name, &Network)> {
     }
 }
 
-/// The network beside the cluster's that has an address.
+/// Returns the network, other than the default one, whose subnet contains the address.
 pub(crate) fn containing(state: &ClusterState, address: Ipv4Addr) -> Option<&Network> {
     all(state).map(|(_, network)| network).find(|network| network.subnet.is_some_and(|subnet| subnet.contains(&address)))
 }
 
-/// Subnets of all networks but the cluster's.
+/// Returns the subnets of all networks except the default one.
 pub(crate) fn subnets(state: &ClusterState) -> Vec<Ipv4Net> {
     all(state).filter_map(|(_, network)| network.subnet).collect()
 }
 
-/// Subnets of those on physical LANs.
+/// Returns the subnets of the networks that are on a physical LAN.
 pub(crate) fn lan_subnets(state: &ClusterState) -> Vec<Ipv4Net> {
     all(state).filter_map(|(_, network)| network.lan.as_ref().and(network.subnet)).collect()
 }
 
-/// IPv6 subnets of all networks that have one, by their IPv4 subnets. Of the cluster's own only the servers' subnets are listed:
-/// virtual addresses have no IPv6.
+/// Maps the IPv4 subnet of each dual-stack network to its IPv6 prefix. For the default network only the servers' subnets are
+/// listed, because virtual addresses have no IPv6 counterpart.
 pub(crate) fn ipv6_prefixes(state: &ClusterState) -> BTreeMap<Ipv4Net, Prefix> {
     let first = state.servers.values().filter_map(|server| Some((server.subnet, state.cluster.as_ref()?.ipv6?)));
     all(state).filter_map(|(_, network)| network.subnet.zip(network.subnet6)).chain(first).collect()
 }
 
-/// The network that comes with the cluster.
+/// Builds the record of the default network from the cluster spec.
 pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
     let cluster = state.cluster.as_ref()?;
     let spec = Network {
@@ -90,7 +90,7 @@ pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
     })
 }
 
-/// The network with all that nobody has asked for, if it may be.
+/// Validates a new or changed network. A new one gets its number, and any subnets that the user did not specify.
 pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before: Option<&Network>) -> Result<Network> {
     if RESERVED_NAMES.contains(&name.as_str()) {
         return Err(Error::conflict(format!("{name} means a network already: choose another name")));
@@ -114,7 +114,7 @@ pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before
     Ok(spec)
 }
 
-/// The servers that a network names have to be there.
+/// Checks that all servers that a network lists, including its route reflectors, exist.
 pub(super) fn check_servers(state: &ClusterState, spec: &Network) -> Result<()> {
     let reflectors = spec.bgp.iter().flat_map(|bgp| &bgp.reflectors);
     if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !state.servers.contains_key(*server)) {
@@ -125,7 +125,8 @@ pub(super) fn check_servers(state: &ClusterState, spec: &Network) -> Result<()> 
     Ok(())
 }
 
-/// A server is in one autonomous system, whatever its networks are.
+/// Checks that no external router is a server of the cluster, and that all BGP networks use the same AS number, because a server
+/// is in only one autonomous system.
 pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Result<()> {
     let routers = || spec.bgp.iter().flat_map(|bgp| &bgp.routers);
     let mut servers = state.servers.values();
@@ -150,7 +151,8 @@ pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Re
     }
 }
 
-/// What containers have of a network stays as it is: its kind, its subnet, and it on their servers.
+/// Validates a change to an existing network. Its type, subnets and LAN settings cannot change, and it cannot be removed from a
+/// server where a container uses it.
 fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Network) -> Result<Network> {
     let fresh = Network { subnet: spec.subnet.or(before.subnet), number: before.number, ..spec };
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
@@ -174,7 +176,8 @@ fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Netwo
     }
 }
 
-/// What has addresses of this subnet, in words. Servers may have addresses of a LAN.
+/// Describes the network or server whose addresses overlap `subnet`, if any. A LAN's subnet may overlap the servers' own
+/// addresses.
 fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
     let meets = |other: Ipv4Net| subnet.contains(&other) || other.contains(&subnet);
     let range = state.cluster.as_ref().map(|cluster| cluster.range).filter(|range| meets(*range));
@@ -200,7 +203,8 @@ fn allocate_subnet(state: &ClusterState, prefix: u8) -> Result<Ipv4Net> {
     free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: say --subnet")))
 }
 
-/// The IPv6 subnet that was asked for, or the next free /64 of the cluster's unique local range.
+/// Returns the requested IPv6 subnet if it is free. Without a request, returns the next free /64 of the cluster's unique local
+/// range.
 fn allocate_prefix(state: &ClusterState, name: &Name, requested: Option<Prefix>) -> Result<Prefix> {
     if let Some(prefix) = requested {
         let refusal = |other| Err(Error::conflict(format!("subnet {prefix} of network {name} overlaps {other}")));
@@ -211,7 +215,7 @@ fn allocate_prefix(state: &ClusterState, name: &Name, requested: Option<Prefix>)
     free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: say --subnet"))
 }
 
-/// What has addresses of this IPv6 subnet, in words.
+/// Describes the network or server whose addresses overlap an IPv6 subnet, if any.
 fn describe_overlap6(state: &ClusterState, prefix: Prefix) -> Option<String> {
     if let Some(first) = state.cluster.as_ref().and_then(|cluster| cluster.ipv6).filter(|first| first.overlaps(prefix)) {
         return Some(format!("{first} of network {DEFAULT}"));

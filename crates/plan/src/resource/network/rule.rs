@@ -1,4 +1,5 @@
-//! Rules: what stands against one, and what each network's part on a server is told of them.
+//! Validates the rules that allow or deny traffic between networks, and converts them into firewall entries for each network
+//! segment.
 
 use crate::resource::network;
 use api::{
@@ -15,7 +16,7 @@ fn all(state: &ClusterState) -> impl Iterator<Item = (&Name, &Rule)> {
     })
 }
 
-/// A rule, if the networks are there and can meet.
+/// Checks that both networks of a rule exist, that neither is a physical LAN, and that both or neither are encrypted.
 pub(crate) fn admit(state: &ClusterState, rule: Rule) -> Result<Rule> {
     let of = |name: &Name| -> Result<bool> {
         if name.as_str() == DEFAULT {
@@ -38,17 +39,17 @@ pub(crate) fn admit(state: &ClusterState, rule: Rule) -> Result<Rule> {
     }
 }
 
-/// Addresses of a network.
+/// Returns the address range of the network with this name.
 fn range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
     if name.as_str() == DEFAULT { Some(state.cluster.as_ref()?.range) } else { network::by_name(state, name)?.subnet }
 }
 
-/// Rules that a network is named in.
+/// Returns the rules that have this network as their source or destination.
 pub(crate) fn involving<'a>(state: &'a ClusterState, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
     all(state).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
 }
 
-/// Rules that let one network connect to another, except those that a `deny` cancels.
+/// Returns the rules that allow one network to connect to another, except those that a `deny` rule overrides.
 pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec<&'a Rule> {
     let rules = all(state).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
     let (mut allows, denies): (Vec<_>, Vec<_>) = rules.partition(|rule| rule.action == Action::Allow);
@@ -58,13 +59,13 @@ pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec
     allows
 }
 
-/// A `deny` rule from one network to another.
+/// Returns the name of a `deny` rule from one network to another, if there is one.
 pub(crate) fn denying<'a>(state: &'a ClusterState, from: &str, to: &str) -> Option<&'a Name> {
     let denies = |rule: &Rule| rule.action == Action::Deny && rule.from.as_str() == from && rule.to.as_str() == to;
     all(state).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
 }
 
-/// What a network's parts are told.
+/// Converts the rules that involve a network into the firewall entries for its segments.
 pub(crate) fn crossings(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
     let crossing = |(_, rule): (&Name, &Rule)| {
         let (from, to) = (range(state, &rule.from)?, range(state, &rule.to)?);
@@ -74,8 +75,8 @@ pub(crate) fn crossings(state: &ClusterState, network: &Name) -> Vec<CrossNetwor
     involving(state, network).filter_map(crossing).collect()
 }
 
-/// Networks that a server has to have a part of, since containers here may connect to some there, or be connected to: those that rules join
-/// with one of these. The cluster's own is on every server.
+/// Returns the networks that an `allow` rule connects, in either direction, to one of the networks in `here`. A server with the
+/// networks in `here` needs segments of those too. The default network counts as being on every server.
 pub(crate) fn connected_networks<'a>(state: &'a ClusterState, here: &[&'a Name]) -> Vec<&'a Name> {
     let joins = all(state).filter(|(_, rule)| rule.action == Action::Allow).map(|(_, rule)| (&rule.from, &rule.to));
     let is_here = |name: &Name| name.as_str() == DEFAULT || here.contains(&name);

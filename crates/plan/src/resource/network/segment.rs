@@ -1,4 +1,5 @@
-//! Each server's part of networks: which it has, and what leads to the others.
+//! Computes each server's network segments: which networks the server needs, and how it reaches their containers on other
+//! servers.
 
 use super::rule;
 use crate::{network::mesh, resource::network};
@@ -15,7 +16,8 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// A server's part of every network that pods of it are in, and of those whose routes it tells or whose packets it relays.
+/// Returns a server's segment of every network that its pods are in, and of every network whose routes it announces or whose
+/// packets it relays.
 pub(crate) fn segments<'a>(
     state: &'a ClusterState,
     own: &ServerSpec,
@@ -24,7 +26,7 @@ pub(crate) fn segments<'a>(
     let mut segments = BTreeMap::new();
     let is_relay = mesh::is_relay(state, own);
     let relays = |network: &Network| is_relay && network.kind == NetworkType::Wireguard;
-    // Routes are told before the first container needs them.
+    // BGP routes are announced before the first container needs them.
     let always_present = network::all(state).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
     let mut here: Vec<&Name> = here.chain(always_present.map(|(name, _)| name)).collect();
     here.extend(rule::connected_networks(state, &here));
@@ -49,7 +51,7 @@ fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpe
         NetworkType::Bridge => network.lan.clone().map_or(Uplink::Nowhere, Uplink::Lan),
         NetworkType::Routed => Uplink::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
         NetworkType::Bgp => Uplink::Announced(speaker(state, network, own)?),
-        // Whose key is not known yet is another version, and cannot be spoken with.
+        // A server without a known WireGuard key runs another version and cannot be a peer, so it is left out.
         NetworkType::Wireguard => {
             let keeper = |server: &ServerSpec| Some(EncryptedPeer { address: server.address, key: server.facts.wireguard? });
             Uplink::Encrypted(slices.filter_map(|(slice, server)| Some((slice, keeper(server)?))).collect())
@@ -60,7 +62,8 @@ fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpe
     Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
 }
 
-/// With whom a server speaks of routes: with all others, or as reflector or by them. None: BGP is spoken over IPv4 here.
+/// Returns a server's BGP sessions: with all other servers, or only between route reflectors and their clients if the network has
+/// reflectors. Returns `None` if the server has no IPv4 address, which the sessions require.
 pub(crate) fn speaker(state: &ClusterState, network: &Network, own: &ServerSpec) -> Option<BgpSpeaker> {
     let bgp = network.bgp.clone().unwrap_or_default();
     let v4 = |server: &ServerSpec| if let IpAddr::V4(address) = server.address { Some(address) } else { None };
@@ -71,11 +74,11 @@ pub(crate) fn speaker(state: &ClusterState, network: &Network, own: &ServerSpec)
     Some(BgpSpeaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
 }
 
-/// Which instance has each address of each network.
+/// The instance that has each address, by network name.
 type AddressOwners<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
 
-/// One pass over the plan serves all networks. Of two instances with one address, which is so while one takes the other's place, the younger
-/// counts.
+/// Finds the instance that has each address, for all networks in one pass over the plan. Two instances share an address while one
+/// replaces the other, and then the newer one wins.
 fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
     let mut found = AddressOwners::new();
     for (_, placement) in state.placements() {
@@ -89,7 +92,7 @@ fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
     found
 }
 
-/// Tells the tunnels the server of each address that is in use elsewhere.
+/// Adds to each VXLAN segment the addresses that are in use on other servers, each with the address of its server.
 fn add_remotes(state: &ClusterState, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
     let holders = LazyCell::new(|| address_owners(state));
     for (name, segment) in segments {

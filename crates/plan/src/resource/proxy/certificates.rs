@@ -1,4 +1,4 @@
-//! Which certificates are ordered from a CA, and when.
+//! Decides which certificates are ordered from an ACME certificate authority (CA), and when.
 
 use api::{
     ClusterState, Timestamp,
@@ -6,7 +6,8 @@ use api::{
 };
 use std::collections::BTreeMap;
 
-/// Host names whose certificates come from a CA. Where several sites have one name, the latest request counts.
+/// Returns the ACME settings of each host name whose certificate comes from a CA. If several sites have the same host name, the
+/// latest request wins.
 pub fn acme_hosts(state: &ClusterState) -> BTreeMap<&str, &Acme> {
     let fronts = state.records.all().flat_map(|record| record.spec.fronts());
     let mut all: Vec<_> = fronts.filter_map(|front| front.host.zip(front.acme)).collect();
@@ -14,7 +15,8 @@ pub fn acme_hosts(state: &ClusterState) -> BTreeMap<&str, &Acme> {
     all.into_iter().collect()
 }
 
-/// When the next order is due. None: at once, because nothing has been ordered as it is now asked for.
+/// Returns when the next certificate order is due. `None` means immediately, because no order has been made with the current
+/// settings.
 pub fn order_due(acme: &Acme, issued: Option<&Issued>) -> Option<Timestamp> {
     let is_same_ca = |issued: &Issued| issued.url == acme.url && issued.key_id.as_deref() == acme.key_id();
     let stands = |issued: &&Issued| is_same_ca(issued) && (issued.error.is_none() || issued.attempt >= acme.attempt);

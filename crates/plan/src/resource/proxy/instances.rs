@@ -1,7 +1,7 @@
-//! The containers of a web server or load balancer, one on each of its servers.
+//! Expands a web server or load balancer into one container on each of its servers.
 //!
-//! A single container has the record's name. Several are named after their servers, and share the record's name in DNS. When the
-//! number of servers changes, a container that stays is renamed while it runs.
+//! A single container has the resource's name. Several containers are named after their servers, and share the resource's name as
+//! a DNS alias. When the number of servers changes, a container that remains is renamed without being restarted.
 
 use crate::resource::{container_spec, part_name};
 use api::{
@@ -16,7 +16,7 @@ fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> 
     if servers == std::slice::from_ref(server) { Ok(name.clone()) } else { part_name(name, server) }
 }
 
-/// Refuses a new server that is not in the cluster, and a name that is too long for the containers.
+/// Rejects a newly listed server that is not in the cluster, and a resource name that is too long for its containers.
 pub(crate) fn check(state: &ClusterState, record: &Record, before: Option<&Record>) -> Result<()> {
     let (servers, known) = (record.spec.instance_servers(), before.map(|before| before.spec.instance_servers()));
     let mut new = servers.iter().filter(|server| known.is_none_or(|known| !known.contains(server)));
@@ -26,7 +26,8 @@ pub(crate) fn check(state: &ClusterState, record: &Record, before: Option<&Recor
     servers.iter().try_for_each(|server| container_name(&record.name, servers, server).map(drop))
 }
 
-/// A record's containers. A server that has left the cluster has none, unless all have left: the waiting containers then show why.
+/// Returns one container for each of the resource's servers that is still in the cluster. If all servers have left, all
+/// containers are kept, so that their waiting status shows the reason.
 pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: PodTemplate) -> Vec<ContainerSpec> {
     let servers = record.spec.instance_servers();
     template.naming.aliases.extend((servers.len() > 1).then(|| record.name.clone()));
@@ -39,7 +40,7 @@ pub(crate) fn containers(state: &ClusterState, record: &Record, mut template: Po
     servers.iter().filter(|server| is_member(server) || !has_member).filter_map(container).collect()
 }
 
-/// The address of a record's container on one of its servers.
+/// Returns the address of the resource's container on the given server.
 pub(crate) fn address(state: &ClusterState, record: &Record, server: &Name) -> Option<Ipv4Addr> {
     let servers = Some(record.spec.instance_servers()).filter(|servers| servers.contains(server))?;
     let name = container_name(&record.name, servers, server).ok()?;
@@ -53,7 +54,8 @@ pub(crate) fn checked_addresses(state: &ClusterState) -> Vec<Option<Ipv4Addr>> {
     floating.flat_map(|record| record.spec.instance_servers().iter().map(move |server| address(state, record, server))).collect()
 }
 
-/// The old and new names of the containers that `record` renames. The commit that stores it must move their plans.
+/// Returns the old and new names of the containers that storing `record` renames. The same commit must move their plans to the
+/// new names.
 pub fn renames(state: &ClusterState, record: &Record) -> Result<Vec<(Name, Name)>> {
     let Some(before) = state.records.get(record.spec.kind(), &record.name) else { return Ok(Vec::new()) };
     let (old, new) = (before.spec.instance_servers(), record.spec.instance_servers());
@@ -74,7 +76,8 @@ pub fn renames(state: &ClusterState, record: &Record) -> Result<Vec<(Name, Name)
     Ok(all)
 }
 
-/// The snapshot against which the containers of `record` are admitted: those that stay have their new names, and the others are gone.
+/// Returns the cluster state against which the containers of `record` are admitted. In it, the containers that remain have their
+/// new names, and the others are removed.
 pub fn with_renames(state: &ClusterState, record: &Record) -> Result<ClusterState> {
     let (kind, servers, mut next) = (record.spec.kind(), record.spec.instance_servers(), state.clone());
     let Some(before) = state.records.get(kind, &record.name).filter(|before| before.spec.instance_servers() != servers) else {
@@ -90,7 +93,7 @@ pub fn with_renames(state: &ClusterState, record: &Record) -> Result<ClusterStat
     for server in before.spec.instance_servers().iter().filter(|server| !servers.contains(server)) {
         next.containers.remove(&part_name(&record.name, server)?);
     }
-    // A new single container takes the record's name, which must be free.
+    // A new single container takes the resource's name, so that name must be free.
     next.records.remove(kind, &record.name);
     Ok(next)
 }
@@ -99,14 +102,14 @@ fn set_command(record: &Record) -> String {
     format!("{} servers <servers>", record.spec.kind().command("set", &record.name))
 }
 
-/// A broken link for each of a record's servers that has left the cluster.
+/// Returns a failed hop, for `roost show`, for each of the resource's servers that has left the cluster.
 pub(crate) fn departed_server_links(state: &ClusterState, record: &Record) -> Vec<Link> {
     let gone = record.spec.instance_servers().iter().filter(|server| !state.servers.contains_key(*server));
     let why = || format!("it has left the cluster; name the remaining ones: {}", set_command(record));
     gone.map(|server| Link::new(Part::Server, server, "").with_fault(Some(why()))).collect()
 }
 
-/// How to take a container off its server, if it belongs to a web server or load balancer.
+/// Returns a hint on how to move a container off its server, if the container belongs to a web server or load balancer.
 pub(crate) fn removal_hint(state: &ClusterState, container: &Name) -> Option<String> {
     let (kind, owner) = state.owners.get(container)?;
     let record = state.records.get(*kind, owner).filter(|record| !record.spec.instance_servers().is_empty())?;

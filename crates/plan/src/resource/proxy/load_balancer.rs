@@ -1,4 +1,5 @@
-//! A load balancer is a container on each of its servers, a job of one instance if it may move, or a port that the kernel forwards.
+//! Expands a load balancer into a container on each of its servers, a single-instance job if it has no fixed servers, or a port
+//! that the kernel forwards.
 
 use super::{
     backends::{Member, Resolver, is_container_address},
@@ -22,7 +23,7 @@ use api::{
 };
 use std::{num::NonZeroU16, sync::Arc};
 
-/// Refuses what the cluster stands against, and fills in what the floating IP checks.
+/// Validates a load balancer against the cluster state, and fills in the port that its floating IP checks.
 pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
     before.map_or(Ok(()), |before| check_change(name, before, &spec))?;
     if spec.engine == Engine::L4 {
@@ -37,7 +38,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb
         }
     }
     if let Some(mut floating) = spec.vip.take() {
-        // A server holds the address only while its own balancer answers.
+        // A server holds the floating IP only while its own load balancer accepts connections.
         let plain = spec.publish.iter().find(|port| port.container == spec.port && port.address.is_none());
         floating.checks = plain.and_then(|port| NonZeroU16::new(port.host)).into_iter().collect();
         spec.vip = Some(vip::admit(state, name, floating, before.and_then(|before| before.vip.as_ref()))?);
@@ -45,7 +46,8 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb
     Ok(spec)
 }
 
-/// Refuses a change of engine, and a change between named servers and none, which would replace containers with a job.
+/// Rejects a change of engine. Also rejects a change between fixed servers and none, which would swap containers for a job or the
+/// reverse.
 fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     let why = if before.engine != spec.engine {
         "its engine"
@@ -57,7 +59,7 @@ fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and make it anew"))
 }
 
-/// What it comes to.
+/// Expands a load balancer into its containers, job or forwarded port, plus the containers of its floating IP.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion {
     let (state, pool) = (resolver.cluster_state(), resolver.pool(&spec.backends));
     let mut out = spec.vip.as_ref().map(|floating| vip::expand(state, record, floating)).unwrap_or_default();
@@ -80,7 +82,7 @@ fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
         nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
     };
     let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
-    // The prefix leads to the same backends, so it has the same TLS options.
+    // The prefix routes to the same backends, so it needs the same TLS options.
     let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
     let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
     let routes = [("", route(None))].into_iter().chain(stripped).collect();
@@ -117,7 +119,8 @@ fn job(record: &Record, template: PodTemplate) -> JobSpec {
     }
 }
 
-/// The client's address is kept, so answers have to come back through the cluster: only containers can be targets.
+/// Converts a member into a target for kernel forwarding. Only containers qualify, because the client's source address is
+/// preserved and replies must return through the cluster.
 fn forward_target(state: &ClusterState, member: &Member) -> Option<Backend> {
     let address = member.address().filter(|address| is_container_address(state, *address.ip()))?;
     Some(Backend { address, weight: NonZeroU16::new(member.weight.into())? })

@@ -1,4 +1,5 @@
-//! A web server is a container of Nginx on each of its servers, whose configuration changes while it runs.
+//! Expands a web server into an Nginx container on each of its servers. Configuration changes are applied without restarting the
+//! containers.
 
 use super::{
     backends::Resolver,
@@ -16,12 +17,13 @@ use api::{
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
 
-/// Stores a single server in the released form, and fills in what the floating IP checks.
+/// Normalises the server list so that a single server is stored in the backward-compatible form, and fills in the port that the
+/// floating IP checks.
 pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_before: Option<&Vip>) -> Result<Webserver> {
     let servers = spec.all_servers().to_vec();
     spec.set_servers(&servers);
     if let Some(mut floating) = spec.vip.take() {
-        // Nginx listens at port 443 only once a site has a certificate, so the check is for port 80.
+        // Nginx listens on port 443 only once a site has a certificate, so the check uses port 80.
         let plain = spec.publish.iter().find(|port| port.container == 80 && port.address.is_none());
         floating.checks = plain.and_then(|port| std::num::NonZeroU16::new(port.host)).into_iter().collect();
         spec.vip = Some(vip::admit(state, name, floating, floating_before)?);
@@ -29,7 +31,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Webserver, floating_be
     Ok(spec)
 }
 
-/// Its containers of Nginx, and those of keepalived if it has a floating IP.
+/// Expands a web server into its Nginx containers, plus keepalived containers if it has a floating IP.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Expansion {
     let dir = nginx(resolver, spec).config_dir();
     let floating = spec.vip.as_ref().map(|floating| vip::expand(resolver.cluster_state(), record, floating));
@@ -39,7 +41,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
         ..dir.into_container(&record.name, &spec.image, &mut out)
     };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
-    // The first web servers had their files in another folder. One restart gives them this one.
+    // Web servers created by early releases have their files in another directory. One restart moves them to the current one.
     let containers = instances::containers(resolver.cluster_state(), record, template);
     out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts: 1, ..container }));
     out

@@ -1,14 +1,15 @@
-//! Who is where, for the few names that somebody must not share a server with.
+//! Tracks where workloads run, in order to enforce `avoid` (anti-affinity) rules.
 
 use super::ServerSet;
 use crate::workload::workloads;
 use api::{ClusterState, Name, resource::Kind};
 use std::collections::HashMap;
 
-/// Servers that hold an instance of a name, kept only for names that an `avoid` rule concerns.
+/// The `avoid` rules between workloads, and the servers of each workload. Only workloads that appear in a rule are tracked.
 #[derive(Default)]
 pub(crate) struct AntiAffinity<'a> {
-    /// Both ways: who avoids whom is the same as by whom one is avoided. Only a managed database ignores who avoids it.
+    /// The workloads that each workload must not share a server with. Rules apply in both directions, except that a managed
+    /// database ignores the rules of workloads that avoid it.
     avoided: HashMap<&'a str, Vec<&'a Name>>,
     servers: HashMap<&'a str, ServerSet>,
 }
@@ -20,7 +21,7 @@ impl<'a> AntiAffinity<'a> {
             for other in workload.avoids().iter().filter(|other| *other != workload.name) {
                 made.add_pair(workload.name, other);
                 made.servers.entry(other.as_str()).or_default();
-                // A database goes where its data is, also when its replica is promoted beside the app that avoids it.
+                // A database must run where its data is, even if its replica is promoted on the server of an app that avoids it.
                 if !matches!(state.owners.get(other), Some((Kind::Db, _))) {
                     made.add_pair(other, workload.name);
                 }
@@ -37,19 +38,19 @@ impl<'a> AntiAffinity<'a> {
         self.servers.entry(one.as_str()).or_default();
     }
 
-    /// Records that an instance of `name` is there.
+    /// Records that an instance of the workload `name` is on `server`.
     pub fn add(&mut self, name: &Name, server: usize) {
         if let Some(servers) = self.servers.get_mut(name.as_str()) {
             servers.insert(server);
         }
     }
 
-    /// The names that `name` must not meet.
+    /// Returns the workloads that must not share a server with `name`.
     pub fn avoided_by(&self, name: &Name) -> &[&'a Name] {
         self.avoided.get(name.as_str()).map_or(&[], Vec::as_slice)
     }
 
-    /// Is an instance of `name` there?
+    /// Whether an instance of the workload `name` is on `server`.
     pub fn is_on(&self, name: &Name, server: usize) -> bool {
         self.servers.get(name.as_str()).is_some_and(|servers| servers.contains(&server))
     }

@@ -1,26 +1,27 @@
-//! Ordered indexes over open servers, so that choosing one costs a few look-ups and never a scan.
+//! Sorted indexes over the schedulable servers, so that choosing a server takes a few lookups instead of a scan.
 //!
-//! Servers are kept in two orders. *By free share*, best first, apart for each size of machine: among machines of one size
-//! the best that is too small comes after few others, while among mixed sizes all small ones may stand in front. *By
-//! fullness*: those in use by free memory, apart for each bucket of free processor time, and the empty ones largest first.
+//! Servers are sorted in two ways. *By free share*, best first, separately for each machine size: within one size, few servers
+//! that are too small come before one that fits, whereas in a mixed list all small servers could come first. *By fullness*:
+//! servers in use are sorted by free memory within each bucket of free CPU, and empty servers are sorted largest first.
 
 use super::{Host, Resources};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Score first, then rank, which makes it unique: smaller is better. One number, since all placing is walking along orders of
-/// them: 48 bits of score, 16 of rank, for servers have numbers of 16 bits.
+/// A server's sort key; smaller is better. The upper 48 bits are the score, and the lower 16 are the server's rank, which makes
+/// the key unique (server numbers have 16 bits). It is a single integer because placement spends its time iterating over sets of
+/// keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key(u64);
 
 impl Key {
-    /// Largest score. As an amount of memory it is 256 TiB: servers with more count as equals.
+    /// The largest score. As an amount of memory it is 256 TiB; servers with more are treated as equal.
     const MAX_SCORE: u64 = (1 << 48) - 1;
 
     fn new(score: u64, rank: u32) -> Self {
         Self(score.min(Self::MAX_SCORE) << 16 | u64::from(rank & 0xFFFF))
     }
 
-    /// Before every key with this score, behind all with a smaller one.
+    /// Returns the smallest key with this score, for use as a range bound.
     pub fn lower_bound(score: u64) -> Self {
         Self::new(score, 0)
     }
@@ -30,32 +31,32 @@ impl Key {
     }
 }
 
-/// Open servers with one label, or all.
+/// A sorted index of the schedulable servers that have one label, or of all schedulable servers.
 pub(crate) struct Index {
     label: Option<(String, String)>,
-    /// Which size class each server belongs to, by position; None when it is not in this index.
+    /// The size class of each server, by position. `None` if the server is not in this index.
     class_of: Vec<Option<u16>>,
     members: usize,
     pub sizes: Vec<SizeClass>,
-    /// Servers in use, by bucket of free processor time, then free memory.
+    /// The servers that have instances, by bucket of free CPU and then by free memory.
     pub used: BTreeMap<u8, BTreeSet<Key>>,
     /// Servers without any instance, the largest first.
     pub empty: BTreeSet<Key>,
 }
 
-/// Machines of about one size: within a power of two in memory and in processors.
+/// Servers of similar size: their memory and their CPU capacity are each within the same power of two.
 pub(crate) struct SizeClass {
     bounds: (u8, u8),
-    /// Nothing larger fits on any of them.
+    /// The memory of the largest server in the class. No larger request fits on any of them.
     pub memory: u64,
-    /// Nothing larger fits on any of them.
+    /// The CPU capacity of the largest server in the class. No larger request fits on any of them.
     pub cpu: u32,
-    /// The best free share first.
+    /// The servers of the class, with the largest free share first.
     pub by_share: BTreeSet<Key>,
 }
 
 impl Index {
-    /// An index for the open servers with this label; none of them is in it yet.
+    /// Creates an empty index for the schedulable servers with this label. The caller inserts the servers.
     pub fn new(label: Option<(&str, &str)>, hosts: &[Host<'_>]) -> Self {
         let mut made = Self {
             label: label.map(|(key, value)| (key.to_owned(), value.to_owned())),
@@ -85,7 +86,7 @@ impl Index {
         let size = &mut self.sizes[at];
         size.memory = size.memory.max(memory);
         size.cpu = size.cpu.max(cpu);
-        // There are at most 65 × 33 pairs of powers.
+        // The conversion cannot fail: there are at most 65 × 33 size classes.
         u16::try_from(at).unwrap_or(u16::MAX)
     }
 
@@ -93,12 +94,12 @@ impl Index {
         self.label.as_ref().map(|(key, value)| (key.as_str(), value.as_str())) == label
     }
 
-    /// Servers this index is about.
+    /// Returns the number of servers that this index covers.
     pub fn members(&self) -> usize {
         self.members
     }
 
-    /// Puts a server where it belongs now. One without a free address belongs nowhere.
+    /// Inserts a server according to its current usage. A server without a free address is left out.
     pub fn insert(&mut self, server: usize, host: &Host<'_>) {
         let Some(class) = self.class_of[server] else { return };
         if host.addresses.free_count() == 0 {
@@ -112,7 +113,8 @@ impl Index {
         }
     }
 
-    /// Takes a server out from where [`Index::insert`] put it, before anything about it changes.
+    /// Removes a server that [`Index::insert`] added. Call it before the server's usage changes, because the keys are derived
+    /// from the usage.
     pub fn remove(&mut self, server: usize, host: &Host<'_>) {
         let Some(class) = self.class_of[server] else { return };
         self.sizes[usize::from(class)].by_share.remove(&share_key(host));
@@ -124,23 +126,23 @@ impl Index {
     }
 }
 
-/// Free shares that differ by less count as equal, in millionths: else what reserves nothing would all go to the one server where nothing
-/// has reserved a little.
+/// The granularity at which free shares are compared, in millionths. Without it, all instances that reserve nothing would go to
+/// the one server with marginally the most free capacity.
 const SHARE_GRANULARITY: u64 = 50_000;
 
-/// The largest free share first, then the fewest instances.
+/// Returns a key that sorts servers by largest free share, then by fewest instances.
 pub(crate) fn share_key(host: &Host<'_>) -> Key {
     let taken = (1_000_000 - host.free_share().min(1_000_000)) / SHARE_GRANULARITY;
-    // A small number; a server has fewer than 2¹⁶ addresses, and an instance takes one.
+    // The instance count fits in 16 bits, because a server has fewer than 2¹⁶ addresses and each instance uses one.
     Key::new((taken << 16) | u64::from(host.instances.min(0xFFFF)), host.rank)
 }
 
-/// The least free memory first.
+/// Returns a key that sorts servers by least free memory.
 pub(crate) fn free_memory_key(host: &Host<'_>) -> Key {
     Key::new(host.memory_free(), host.rank)
 }
 
-/// The most memory first.
+/// Returns a key that sorts servers by most total memory.
 pub(crate) fn size_key(host: &Host<'_>) -> Key {
     Key::new(Key::MAX_SCORE - host.capacity.memory.min(Key::MAX_SCORE), host.rank)
 }
@@ -149,7 +151,8 @@ fn log2(value: u64) -> u8 {
     u8::try_from(value.checked_ilog2().map_or(0, |log| log + 1)).unwrap_or(u8::MAX)
 }
 
-/// Two buckets per power of two: every server in a higher bucket than that of a request has enough.
+/// Maps an amount of CPU to a bucket, with two buckets per power of two. Every server in a higher bucket than a request's has
+/// enough CPU for it.
 pub(crate) fn cpu_bucket(cpu: u32) -> u8 {
     let power = log2(u64::from(cpu));
     let upper_half = power >= 2 && cpu & (1 << (power - 2)) != 0;

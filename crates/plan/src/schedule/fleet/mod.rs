@@ -1,4 +1,4 @@
-//! The fleet: what every server has left while placements are made, with the orders that make the choice quick.
+//! Tracks the free capacity of every server during placement, with sorted indexes that make choosing a server fast.
 
 mod anti_affinity;
 mod index;
@@ -25,7 +25,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Why a server takes nothing new at all.
+/// The reason why a server accepts no new instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Unschedulable {
     Lost,
@@ -34,7 +34,7 @@ pub(crate) enum Unschedulable {
     Draining,
 }
 
-/// What one instance reserves.
+/// An amount of memory (bytes) and CPU (millicores), such as an instance's reservation or a server's capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resources {
     pub memory: u64,
@@ -59,7 +59,7 @@ impl Resources {
     }
 }
 
-/// One server while placements are made.
+/// The state of one server during placement.
 pub(crate) struct Host<'a> {
     pub spec: &'a ServerSpec,
     /// `None` if the server has not reported its architecture.
@@ -68,11 +68,11 @@ pub(crate) struct Host<'a> {
     pub reserved: Resources,
     pub instances: u32,
     pub addresses: AddressPool,
-    /// What it has, beside what is reserved of it.
+    /// The server's total capacity, including the reserved part.
     capacity: Resources,
-    /// Place among equals.
+    /// Breaks ties between equally good servers. The lower rank wins.
     pub rank: u32,
-    /// Ports that programs of the server have.
+    /// The ports on which the server's own processes listen.
     listening_ports: &'a [HeldPort],
 }
 
@@ -85,15 +85,15 @@ impl Host<'_> {
         self.capacity.cpu.saturating_sub(self.reserved.cpu)
     }
 
-    /// The smaller of the free shares of memory and processor, in millionths.
+    /// Returns the free fraction of memory or of CPU, whichever is smaller, in millionths.
     pub fn free_share(&self) -> u64 {
-        // Kilobytes, so that a million times as much fits into 64 bits.
+        // Use KiB, so that multiplying by a million cannot overflow 64 bits.
         let memory = share(self.memory_free() >> 10, self.capacity.memory >> 10);
         memory.min(share(u64::from(self.cpu_free()), u64::from(self.capacity.cpu)))
     }
 
     pub fn has_capacity(&self, resources: Resources) -> bool {
-        // Nothing reserved fits anywhere, also where more has been reserved than the server now says it has.
+        // A zero reservation always fits, even if more is reserved than the server now reports as its capacity.
         (resources.memory == 0 || resources.memory <= self.memory_free())
             && (resources.cpu == 0 || resources.cpu <= self.cpu_free())
     }
@@ -103,25 +103,25 @@ fn share(free: u64, all: u64) -> u64 {
     free.saturating_mul(1_000_000) / all.max(1)
 }
 
-/// Every server, and everything placed on it.
+/// All servers, with the resources, addresses and ports that their placements use.
 pub(crate) struct Fleet<'a> {
-    /// In the order of [`Look::servers`].
+    /// The servers, in the order of [`ClusterView::servers`].
     pub hosts: Vec<Host<'a>>,
-    /// Servers by rank.
+    /// Maps a rank to the server's position in `hosts`.
     by_rank: Vec<usize>,
-    /// Ports that lone containers publish, by server.
+    /// The ports that standalone containers publish, by server.
     ports: HashMap<usize, PortOwners>,
     /// Ports that jobs publish, on every server.
     job_ports: PortOwners,
     pub anti_affinity: AntiAffinity<'a>,
     indexes: Vec<Index>,
     next_instance: u64,
-    /// How often a server was looked at, for the law that this stays small.
+    /// The number of times that a server was examined. Tests use it to verify that placement does not scan all servers.
     visits: Cell<u64>,
 }
 
 impl<'a> Fleet<'a> {
-    /// All servers, empty.
+    /// Creates a fleet of all servers with nothing placed on them. A non-zero `seed` shuffles the servers' ranks.
     pub fn new(view: &ClusterView<'a>, seed: u64) -> Self {
         let mut by_rank: Vec<usize> = (0..view.servers.len()).collect();
         if seed != 0 {
@@ -154,23 +154,23 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Counts a look at a server.
+    /// Counts one examination of a server.
     pub fn count_visit(&self) {
         self.visits.set(self.visits.get() + 1);
     }
 
-    /// How often a server was looked at since the fleet was made.
+    /// Returns how many times a server was examined since the fleet was created.
     #[cfg(test)]
     pub fn visits(&self) -> u64 {
         self.visits.get()
     }
 
-    /// The server with this rank.
+    /// Returns the position of the server with this rank.
     pub fn at_rank(&self, rank: u32) -> usize {
         self.by_rank[rank as usize]
     }
 
-    /// Counts a placement that exists. `room` is what its template reserves.
+    /// Accounts for an existing placement without updating the indexes. `resources` is the reservation of its template.
     pub fn add_existing(&mut self, server: usize, placement: &Placement, resources: Resources) {
         let host = &mut self.hosts[server];
         host.reserved = host.reserved.plus(resources);
@@ -178,24 +178,24 @@ impl<'a> Fleet<'a> {
         host.addresses.reserve(placement.address);
     }
 
-    /// Counts the ports a lone container publishes on its server.
+    /// Records the ports that a standalone container publishes on its server.
     pub fn reserve_ports(&mut self, server: usize, owner: &str, template: &PodTemplate) {
         self.ports.entry(server).or_default().add(owner, template);
     }
 
-    /// Counts the ports a job publishes everywhere.
+    /// Records the ports that a job publishes on every server.
     pub fn reserve_job_ports(&mut self, owner: &str, template: &PodTemplate) {
         self.job_ports.add(owner, template);
     }
 
-    /// The container, job or program that has any of these ports of this server.
+    /// Returns the container, job or host process that uses any of these ports on this server.
     pub fn port_owner(&self, server: usize, ports: PortRange) -> Option<&str> {
         let own = self.ports.get(&server).and_then(|owners| owners.find(ports));
         let held = || self.hosts[server].listening_ports.iter().find(|held| ports.is_blocked_by(held.port, held.protocol));
         own.or_else(|| self.job_ports.find(ports)).or_else(|| held().map(|held| held.program.as_str()))
     }
 
-    /// Takes the next instance id and an address on this server.
+    /// Allocates the next instance id, and returns it with the requested address or a free one on this server.
     pub fn allocate(&mut self, server: usize, requested: Option<Ipv4Addr>) -> Option<(InstanceId, Ipv4Addr)> {
         let id = InstanceId(self.next_instance);
         let address = requested.or_else(|| self.hosts[server].addresses.choose(id))?;
@@ -203,12 +203,12 @@ impl<'a> Fleet<'a> {
         Some((id, address))
     }
 
-    /// The first instance id not taken.
+    /// Returns the lowest instance id that has not been allocated.
     pub fn next_instance(&self) -> u64 {
         self.next_instance
     }
 
-    /// Counts a placement just made, and keeps the orders.
+    /// Accounts for a new placement and updates the indexes.
     pub fn add_placement(&mut self, server: usize, placement: &Placement, resources: Resources) {
         for index in &mut self.indexes {
             index.remove(server, &self.hosts[server]);
@@ -219,8 +219,8 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// The orders of the servers with one of these labels, the rarest of them; of all servers when none is asked for.
-    /// Made at its first use and kept from then on.
+    /// Returns the position of the index for the rarest of these labels, or of the index of all servers if `labels` is empty.
+    /// Each index is built on first use and then kept up to date.
     pub fn index_for_labels(&mut self, labels: &BTreeMap<String, String>) -> usize {
         let wanted: Vec<Option<(&str, &str)>> = match labels.is_empty() {
             true => vec![None],
@@ -256,7 +256,7 @@ fn unschedulable_reason(liveness: Liveness, draining: bool) -> Option<Unschedula
     }
 }
 
-/// A number that looks random and is always the same for the same two (splitmix64, Steele and others, 2014).
+/// Hashes a seed and an index to a deterministic pseudo-random number (splitmix64, Steele and others, 2014).
 fn splitmix64(seed: u64, index: usize) -> u64 {
     let mut mixed = seed.wrapping_add((index as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15));
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

@@ -21,7 +21,7 @@ impl PortOwners {
         }
     }
 
-    /// An owner of any of these ports.
+    /// Returns the owner of any one of these ports.
     pub fn find(&self, ports: PortRange) -> Option<&str> {
         let single = self.singles.range((ports.protocol, ports.first)..=(ports.protocol, ports.last)).next();
         let range = || self.ranges.iter().find(|(other, _)| other.overlap(ports).is_some()).map(|(_, owner)| owner);

@@ -1,22 +1,23 @@
-//! Maps whose keys are positions of servers: small numbers of our own making, which need no defence against chosen keys.
+//! Maps and sets keyed by server position. The keys are small internal numbers, so a fast hash without collision-attack
+//! protection is safe.
 
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasherDefault, Hasher},
 };
 
-/// A map by position.
+/// A map keyed by a server's position in the fleet.
 pub(crate) type ByServer<V> = HashMap<usize, V, BuildHasherDefault<FibonacciHasher>>;
-/// A set of positions.
+/// A set of server positions in the fleet.
 pub(crate) type ServerSet = HashSet<usize, BuildHasherDefault<FibonacciHasher>>;
 
-/// Spreads numbers by one multiplication with 2⁶⁴ over the golden ratio (Knuth, volume 3, section 6.4).
+/// A Fibonacci hasher: one multiplication by 2⁶⁴ divided by the golden ratio (Knuth, volume 3, section 6.4).
 #[derive(Default)]
 pub(crate) struct FibonacciHasher(u64);
 
 impl Hasher for FibonacciHasher {
     fn finish(&self) -> u64 {
-        // The upper bits are the well spread ones, and the table looks at both ends.
+        // Only the upper bits are well mixed, but the hash table uses both the upper and the lower bits.
         self.0 ^ (self.0 >> 32)
     }
 

@@ -1,4 +1,4 @@
-//! Where the data of a job's slots is, also after the job was deleted and added again.
+//! Finds the servers that have the data of a job's slots, even after the job was deleted and created again.
 
 use super::{
     location::{ambiguity_error, existing_volumes, servers_with_all_volumes, split_error},
@@ -16,15 +16,17 @@ use api::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most records of deleted jobs. A job without one still finds its volumes, but its slots may exchange them.
+/// The maximum number of deleted jobs that are remembered. A recreated job without such a record still finds its volumes, but
+/// they may go to different slots.
 const RECORDS_MAX: usize = 1_000;
 
-/// Servers by slot.
+/// Maps a slot number to the server that has its data.
 type Homes = BTreeMap<u32, Name>;
 
-/// The servers to which the slots of a new job go because their data is there. `base` is the container that the job is made of.
+/// Returns the servers on which the slots of a new job must run because their data is there. `base` is the container from which
+/// the job is created.
 ///
-/// Servers that `--on` leaves out do not count: the user has then asked for other servers.
+/// Servers that `--on` excludes are ignored, because the user has then asked for other servers.
 pub fn initial_homes(state: &ClusterState, spec: &JobSpec, base: Option<&Name>) -> Result<Vec<Home>> {
     let (template, count) = (spec.template.as_ref(), spec.count.max(1));
     if !has_data(state, template) {
@@ -65,7 +67,8 @@ fn allows_server(spec: &JobSpec, server: &Name) -> bool {
     spec.placement.servers.is_empty() || spec.placement.servers.contains(server)
 }
 
-/// The record of the deleted job whose data a new job uses: the one of the same name, or else the newest with one of its volumes.
+/// Returns the record of the deleted job whose data a new job uses: the one with the same name, or else the newest one that
+/// shares a volume with it.
 fn predecessor<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a DeletedJob> {
     let (all, volumes) = (sources(state, &spec.template), unrecorded_volumes(state, &spec.template));
     let shares = |record: &DeletedJob, own: &BTreeSet<&str>| own.iter().any(|source| record.sources.contains(*source));
@@ -74,7 +77,8 @@ fn predecessor<'a>(state: &'a ClusterState, spec: &JobSpec) -> Option<&'a Delete
     same_name.or_else(other).map(AsRef::as_ref)
 }
 
-/// The homes of a job's predecessor that still have data for it. A server that has not reported is assumed to have it.
+/// Returns the homes of a job's deleted predecessor that still have its data. A server that has not reported is assumed to have
+/// the data.
 pub(super) fn previous_homes(state: &ClusterState, spec: &JobSpec, is_allowed: &dyn Fn(&Name) -> bool) -> Homes {
     let Some(record) = predecessor(state, spec) else { return Homes::new() };
     let (volumes, anonymous) = (unrecorded_volumes(state, &spec.template), slot_volumes(state, spec));
@@ -118,7 +122,7 @@ pub(crate) fn base_container<'a>(state: &'a ClusterState, template: &PodTemplate
     state.containers.get(base).map(|spec| &spec.name)
 }
 
-/// The server of a job's base container, if the two mount the same data.
+/// Returns the server of a job's base container, if the job and the container mount the same data.
 fn base_server<'a>(state: &'a ClusterState, template: &PodTemplate, base: &Name) -> Option<&'a Name> {
     let theirs = &state.containers.get(base)?.template;
     let is_shared = !unrecorded_volumes(state, theirs).is_disjoint(&unrecorded_volumes(state, template))
@@ -136,8 +140,8 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
     if spec.emptied.iter().any(|emptied| emptied.slot == slot) {
         return Vec::new();
     }
-    // An older version did not record an image's volumes in the template. If that image has lost its name, nothing says whether
-    // the instance has data, so it is assumed to have some.
+    // Older releases did not record an image's volumes in the template. If that image is no longer tagged, there is no way to
+    // tell whether the instance has data, so assume that it does.
     let is_unknown =
         |old: &PodTemplate| old.containers.iter().any(|one| one.image.digest.is_some() && image_of(state, one).is_none());
     let earlier =
@@ -156,21 +160,21 @@ pub(crate) fn servers_of_slot(state: &ClusterState, spec: &JobSpec, plan: &JobPl
     servers
 }
 
-/// What is remembered of a job that is being deleted. None if it has no data.
+/// Returns the record that remembers the data of a job that is being deleted, or `None` if the job has no data.
 pub fn deleted_job_record(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Option<DeletedJob> {
     let homes = state.job_plans.get(&spec.name).map(|plan| plan.homes.clone()).filter(|homes| !homes.is_empty())?;
     let sources = sources(state, &spec.template).into_iter().map(str::to_owned).collect();
     Some(DeletedJob { deleted: now, homes, sources })
 }
 
-/// The oldest records of deleted jobs, which have to go before one for `job` is added.
+/// Returns the oldest records of deleted jobs, which must be removed to stay within the limit when a record for `job` is added.
 pub fn expired_records<'a>(state: &'a ClusterState, job: &Name) -> Vec<&'a Name> {
     let mut others: Vec<_> = state.deleted_jobs.iter().filter(|(name, _)| *name != job).collect();
     others.sort_by_key(|(_, record)| std::cmp::Reverse(record.deleted));
     others.into_iter().skip(RECORDS_MAX - 1).map(|(name, _)| name).collect()
 }
 
-/// A slot, such as `db/2`, that would start without its data if this server were removed.
+/// Returns a slot, such as `db/2`, that would start without its data if this server were removed.
 pub fn slot_with_data_on(state: &ClusterState, server: &Name) -> Option<String> {
     let mut homes = state.job_plans.iter().flat_map(|(job, plan)| plan.homes.iter().map(move |home| (job, home)));
     homes.find(|(_, home)| home.server == *server).map(|(job, home)| format!("{job}/{}", home.slot))

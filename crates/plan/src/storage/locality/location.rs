@@ -1,4 +1,4 @@
-//! Where named volumes are, and where a lone container may therefore go.
+//! Finds the servers that have named volumes, and therefore where a standalone container may be placed.
 
 use super::paths::{has_volume, instance_volumes, unrecorded_volumes};
 use crate::storage::volume::{VolumeAffinity, affinities};
@@ -9,7 +9,8 @@ use api::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// The servers that have a volume on their disks. A volume that no server has yet is where the containers that mount it were placed.
+/// Returns the servers that have a volume on disk. If no server has reported it yet, returns the servers of the containers that
+/// mount it.
 pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
     if let Some(record) = state.volumes.get(volume) {
         return record.holder.iter().collect();
@@ -29,19 +30,21 @@ pub(super) fn existing_volumes<'t>(state: &ClusterState, template: &'t PodTempla
     unrecorded_volumes(state, template).into_iter().map(affinity).filter(|affinity| !affinity.servers.is_empty()).collect()
 }
 
-/// The servers that have every existing volume of a template. Empty if it has no volume without a record, or no server has all.
+/// Returns the servers that have every existing volume of a template. The list is empty if the template has no existing volume
+/// without a record, or if no server has them all.
 pub(crate) fn servers_with_all_volumes(state: &ClusterState, template: &PodTemplate) -> Vec<Name> {
     let (existing, recorded) = (existing_volumes(state, template), affinities(state, template));
     let has_all = |server: &&Name| existing.iter().chain(&recorded).all(|affinity| affinity.servers.contains(server));
     existing.iter().take(1).flat_map(|affinity| &affinity.servers).filter(has_all).cloned().collect()
 }
 
-/// The existing volumes of a template if no server has them all. The planner then places it nowhere.
+/// Returns the template's existing volumes as constraints if no single server has them all. These constraints make the template
+/// unplaceable.
 pub(crate) fn conflicting_affinities<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
     if servers_with_all_volumes(state, template).is_empty() { existing_volumes(state, template) } else { Vec::new() }
 }
 
-/// The refusal for volumes that are on different servers. `flag` is the flag that chooses a server.
+/// Returns the error for volumes that are spread over different servers. `flag` is the command-line flag that chooses a server.
 pub(super) fn split_error(state: &ClusterState, template: &PodTemplate, flag: &str) -> Error {
     let all = existing_volumes(state, template).into_iter().chain(affinities(state, template));
     let places: Vec<String> = all.map(|affinity| affinity.to_string()).collect();
@@ -49,13 +52,14 @@ pub(super) fn split_error(state: &ClusterState, template: &PodTemplate, flag: &s
         .hint(format!("bring it together with roost volume move, or accept an empty volume by choosing a server with {flag}"))
 }
 
-/// The refusal for servers that each have their own data under one name.
+/// Returns the error for several servers that each have a different volume with the same name.
 pub(super) fn ambiguity_error(servers: &[Name], volume: &str, flag: &str) -> Error {
     let names: Vec<&str> = servers.iter().map(Name::as_str).collect();
     Error::usage(format!("{} each have a volume {volume}", names.join(" and "))).hint(format!("choose with {flag}"))
 }
 
-/// Refuses a new container if Roost would have to guess which data it means, or to give it an empty volume.
+/// Rejects a new container if its volumes are ambiguous, or if placing it would give it an empty volume in place of one with
+/// data.
 pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     let existing = existing_volumes(state, &spec.template);
     let Some(first) = existing.first().filter(|_| spec.server.is_none() && spec.address.is_none()) else { return Ok(()) };
@@ -66,8 +70,9 @@ pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()>
     }
 }
 
-/// Settles the anonymous volumes that a new container takes from others. It goes to their server. Those of a job's instance are
-/// volumes, which it mounts. The others are in a writable layer, which cannot be shared, so they remain copies.
+/// Resolves the anonymous volumes that a new container takes from other containers, and pins it to their server. Volumes of a
+/// job's instance are real volumes and become mounts. The others are in a writable layer, which cannot be shared, so they remain
+/// copies.
 pub fn share_volumes(state: &ClusterState, spec: &mut ContainerSpec) -> Result<()> {
     for container in &mut Arc::make_mut(&mut spec.template).containers {
         for copy in std::mem::take(&mut container.copied_volumes) {

@@ -1,10 +1,11 @@
-//! The rule for data: a command never gives a container an empty volume in place of one that has data, and never discards or
-//! overwrites data, unless the user asked for exactly that.
+//! Enforces the data safety rule: a command never gives a container an empty volume in place of one that has data, and never
+//! discards or overwrites data, unless the user asked for exactly that.
 //!
-//! Admission and the planner both ask this module. It gives one of three answers: where the data is, so that the workload goes
-//! there; a refusal, when no server has all of it or several have different data; or a warning that names what is not kept.
+//! Both admission and the planner use this module. It returns one of three results: the location of the data, so that the
+//! workload is placed there; an error, if no server has all of the data or several have different data; or a warning that names
+//! the data that is not kept.
 //!
-//! Data is what is in named volumes, in [anonymous volumes](api::volume::anonymous), and in writable directories of a server.
+//! Data means the contents of named volumes, [anonymous volumes](api::volume::anonymous) and writable bind mounts.
 
 mod jobs;
 mod location;

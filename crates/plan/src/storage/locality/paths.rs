@@ -1,4 +1,4 @@
-//! Which parts of a template hold data.
+//! Finds the volumes and paths in which a template stores data.
 
 use api::{
     ClusterState, Name,
@@ -8,7 +8,7 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// The record of a container's image. None when its tag has moved on and no other name leads to it.
+/// Returns the record of a container's image, or `None` if its tag now points to another digest and no other name refers to it.
 pub(super) fn image_of<'a>(state: &'a ClusterState, container: &ContainerTemplate) -> Option<&'a ImageRecord> {
     let digest = container.image.digest.as_ref()?;
     let named = normalise(&container.image.name).ok().and_then(|name| state.images.get(&name));
@@ -25,7 +25,7 @@ pub(super) fn anonymous_paths<'a>(state: &'a ClusterState, template: &'a PodTemp
     template.containers.iter().flat_map(|container| anonymous::paths(container, declared_volumes(state, container))).collect()
 }
 
-/// The directories and files of the server that a template can write to. Devices and sockets are not data.
+/// Returns the host directories and files that a template mounts writable. Devices and sockets are not data and are omitted.
 pub(super) fn host_paths(template: &PodTemplate) -> BTreeSet<&str> {
     let writable = template.containers.iter().flat_map(|container| &container.mounts).filter(|mount| !mount.read_only);
     let is_data = |path: &&str| path.starts_with('/') && !anonymous::is_kernel_path(path) && !path.ends_with(".sock");
@@ -37,18 +37,18 @@ pub(super) fn unrecorded_volumes<'a>(state: &ClusterState, template: &'a PodTemp
     template.volumes().filter(|volume| !state.volumes.contains_key(*volume)).collect()
 }
 
-/// The names and paths of all data that a template keeps on one server.
+/// Returns the volume names and paths of all data that a template keeps locally on a server.
 pub(crate) fn sources<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> BTreeSet<&'a str> {
     crate::storage::volume::local(state, template).chain(host_paths(template)).chain(anonymous_paths(state, template)).collect()
 }
 
-/// Whether a template keeps data on one server.
+/// Whether a template keeps any data locally on a server.
 pub(crate) fn has_data(state: &ClusterState, template: &PodTemplate) -> bool {
     !sources(state, template).is_empty()
 }
 
-/// Writes the anonymous volumes of a job's previous template and of its images into its next template. They then stay mounted when a
-/// new image no longer declares them, and stay known when an image loses its name.
+/// Copies the anonymous volumes of a job's previous template and of its images into its next template. They then stay mounted
+/// when a new image no longer declares them, and stay known when an image is untagged.
 pub fn carry_volumes(state: &ClusterState, previous: Option<&PodTemplate>, next: &mut PodTemplate) {
     for container in &mut next.containers {
         let before = previous.into_iter().flat_map(|template| &template.containers).filter(|one| one.name == container.name);

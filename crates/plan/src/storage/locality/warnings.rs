@@ -1,4 +1,5 @@
-//! What a command has to tell the user about data. Each warning is one sentence that names the volume or the path.
+//! Builds the warnings that commands print about data that is not kept. Each warning is one sentence that names the volume or the
+//! path.
 
 use super::{
     jobs::{previous_homes, slot_volumes},
@@ -14,14 +15,14 @@ use api::{
 };
 use std::{collections::BTreeSet, fmt::Display};
 
-/// Most warnings of one kind about the slots of one job.
+/// The maximum number of warnings of one kind about the slots of one job.
 const SLOTS_MAX: usize = 10;
 
 fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// The warnings for a new container that is asked for on the server `here`.
+/// Returns the warnings for a new container. `here` is the server on which the command was run.
 pub fn create_container(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>) -> Vec<String> {
     let by_address = || state.servers.values().find(|server| spec.address.is_some_and(|own| server.subnet.contains(&own)));
     let mut lines = Vec::new();
@@ -44,7 +45,8 @@ pub fn create_container(state: &ClusterState, spec: &ContainerSpec, here: Option
     lines
 }
 
-/// A container that follows its volume to another server does not get the directories of the server where it was asked for.
+/// Warns if a container follows its volume to another server, where its bind mounts refer to different directories than on
+/// `here`.
 fn bind_mount_warning(state: &ClusterState, spec: &ContainerSpec, here: Option<&Name>) -> Option<String> {
     let recorded = || spec.template.volumes().find_map(|volume| state.volumes.get(volume)?.holder.clone());
     let (server, here) = (servers_with_all_volumes(state, &spec.template).pop().or_else(recorded)?, here?);
@@ -54,7 +56,8 @@ fn bind_mount_warning(state: &ClusterState, spec: &ContainerSpec, here: Option<&
     })
 }
 
-/// A server that has been down since the manager started may have a volume that looks new.
+/// Warns if a volume appears to be new while some server has not reported since the manager started. That server may have the
+/// volume.
 fn unreported_warning(state: &ClusterState, template: &PodTemplate) -> Option<String> {
     let silent: Vec<&Name> = state.servers.keys().filter(|server| !state.reports.contains_key(*server)).collect();
     let new: Vec<&str> = unrecorded_volumes(state, template).into_iter().filter(|name| holders(state, name).is_empty()).collect();
@@ -102,7 +105,7 @@ pub fn create_job(state: &ClusterState, spec: &JobSpec, homes: &[Home]) -> Vec<S
     lines
 }
 
-/// Names the anonymous volumes of an earlier job of this name that the new job does not mount.
+/// Returns a warning for each anonymous volume of an earlier job of this name that the new job does not mount.
 fn unmounted_warnings(state: &ClusterState, spec: &JobSpec) -> impl Iterator<Item = String> {
     let reported = state.reports.values().filter(|report| state.servers.contains_key(&report.server));
     reported.flat_map(|report| report.usage.volumes.iter().map(move |volume| (&report.server, volume))).filter_map(
@@ -126,7 +129,7 @@ pub fn scale_job(state: &ClusterState, spec: &JobSpec, before: u32) -> Vec<Strin
     empty_volume_warnings(state, spec, homes, before + 1)
 }
 
-/// Names the volumes that exist, and that slots from `first` on may not find on their servers.
+/// Returns a warning for each existing volume that slots from `first` onwards may not find on their servers.
 fn empty_volume_warnings(state: &ClusterState, spec: &JobSpec, homes: &[Home], first: u32) -> Vec<String> {
     let mut lines = Vec::new();
     for affinity in existing_volumes(state, &spec.template) {
@@ -142,7 +145,7 @@ fn empty_volume_warnings(state: &ClusterState, spec: &JobSpec, homes: &[Home], f
     lines
 }
 
-/// Names the image's volumes that are not kept because they are for temporary files.
+/// Warns about image volumes that are not kept because their paths are for temporary files.
 fn temporary_files_warning(state: &ClusterState, template: &PodTemplate) -> Option<String> {
     let mut paths = BTreeSet::new();
     for container in &template.containers {
@@ -168,7 +171,7 @@ pub fn delete_job(state: &ClusterState, spec: &JobSpec) -> Vec<String> {
     }))
 }
 
-/// The warnings for moving volumes. The instances of jobs follow them, and their other data does not.
+/// Returns the warnings for moving volumes. Job instances move with the volumes, but their other data stays behind.
 pub fn move_volumes(state: &ClusterState, group: &Group) -> Vec<String> {
     let jobs = users(state, group).into_iter().filter(|owner| matches!(owner, Owner::Job(_)));
     let line = |owner: Owner<'_>| {
@@ -181,7 +184,7 @@ pub fn move_volumes(state: &ClusterState, group: &Group) -> Vec<String> {
     jobs.filter_map(line).collect()
 }
 
-/// The warnings for a clone of a container that is on `from`. They name what is not copied.
+/// Returns the warnings for cloning a container that is on the server `from`. They list the data that is not copied.
 pub fn clone_container(state: &ClusterState, clone: &ContainerSpec, from: &Name) -> Vec<String> {
     let name = &clone.name;
     let shared = clone.template.volumes().filter(|volume| is_shared(state, volume));
@@ -194,8 +197,8 @@ pub fn clone_container(state: &ClusterState, clone: &ContainerSpec, from: &Name)
     shared.chain(directories).collect()
 }
 
-/// The warnings for restoring a container's snapshot that includes the volumes `saved`. Refuses a snapshot with a volume that the
-/// container does not mount: an earlier container of its name has taken that one.
+/// Returns the warnings for restoring a container snapshot that includes the volumes `saved`. Rejects a snapshot with a volume
+/// that the container does not mount, because it was taken of an earlier container with the same name.
 pub fn restore_snapshot(state: &ClusterState, spec: &ContainerSpec, saved: &BTreeSet<String>) -> Result<Vec<String>> {
     let (own, mounted) = (Owner::Container(&spec.name), BTreeSet::from_iter(spec.template.volumes()));
     if let Some(volume) = saved.iter().find(|volume| !mounted.contains(volume.as_str())) {

@@ -16,10 +16,10 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// From here on a source is said to be full. GlusterFS keeps the last percent for itself.
+/// The usage, in percent, from which a share or pool is reported as full. GlusterFS reserves the last percent for itself.
 const FULL_PERCENT: u8 = 98;
 
-/// What is known about a part. The last report of a server that is silent does not count.
+/// Returns the status of one part of a share or pool. The last report of a server that is not alive is ignored.
 pub fn part_report(state: &ClusterState, name: &Name, server: &Name, port: u16) -> PartReport {
     let said = report(state, server, name).and_then(|report| report.parts.iter().find(|part| part.port == port));
     let fault = match (state.liveness(server), said) {
@@ -32,7 +32,7 @@ pub fn part_report(state: &ClusterState, name: &Name, server: &Name, port: u16) 
     PartReport { port, fault: Some(fault.to_owned()), ..PartReport::default() }
 }
 
-/// The health of a record that is a share or pool.
+/// Returns the health of a share or pool, or `None` if the record is neither.
 pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
     let (name, source) = (&record.name, Source::from_spec(&record.spec)?);
     let mut health = StorageHealth {
@@ -131,7 +131,8 @@ fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<Str
     }
 }
 
-/// Adds the health of its storage to the answer about a container or job. Answers about a share or pool if nothing else has the name.
+/// Adds storage problems to the `roost why` explanation of a container or job. If no container or job has the target's name,
+/// explains the share or pool of that name instead.
 pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanation>) -> Result<Explanation> {
     let about = |name: &Name| {
         let record = find(cluster, name)?;

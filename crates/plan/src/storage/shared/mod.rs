@@ -1,4 +1,5 @@
-//! Shares and pools: which changes are safe, what servers are told, and how healthy they are.
+//! Shared storage (NFS shares and GlusterFS or MooseFS pools): validates changes, builds the servers' assignments, and reports
+//! health.
 
 mod health;
 mod pool;
@@ -21,7 +22,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Every share and pool. They have one set of names.
+/// Returns every share and pool. Shares and pools have one common namespace.
 pub fn sources(state: &ClusterState) -> impl Iterator<Item = (&Record, Source)> {
     let records = state.records.of_kind(Kind::Share).chain(state.records.of_kind(Kind::Pool));
     records.filter_map(|record| Some((record.as_ref(), Source::from_spec(&record.spec)?)))
@@ -32,12 +33,12 @@ pub fn find<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Record> {
     [Kind::Share, Kind::Pool].into_iter().find_map(|kind| state.records.get(kind, name)).map(AsRef::as_ref)
 }
 
-/// The volumes in a source.
+/// Returns the volumes that are stored in the share or pool with this name.
 pub fn volumes<'a>(state: &'a ClusterState, name: &'a Name) -> impl Iterator<Item = &'a Volume> {
     state.volumes.values().map(AsRef::as_ref).filter(move |volume: &&Volume| volume.storage.source.as_ref() == Some(name))
 }
 
-/// A share, pool or volume that the cluster could not use without this server, in words.
+/// Describes a share, pool or volume that has data on this server, such as `pool media`. Returns `None` if there is none.
 pub fn data_on(state: &ClusterState, server: &Name) -> Option<String> {
     let is_there = |source: &Source| match source {
         Source::Share(share) => share.server == *server,
@@ -49,7 +50,8 @@ pub fn data_on(state: &ClusterState, server: &Name) -> Option<String> {
     source.or_else(|| volume().map(|volume| format!("volume {}", volume.name)))
 }
 
-/// Clients are admitted by address. A server behind NAT shares its address with strangers.
+/// Returns the IPv4 address by which a server is allowed to access shared storage. A server behind NAT has none, because it
+/// shares its address with machines outside the cluster.
 fn address(server: &ServerSpec) -> Option<Ipv4Addr> {
     match server.address {
         IpAddr::V4(address) if server.mesh.nat.is_none() => Some(address),
@@ -61,7 +63,7 @@ fn report<'a>(state: &'a ClusterState, server: &Name, name: &Name) -> Option<&'a
     state.reports.get(server)?.shared.get(name)
 }
 
-/// What every server is told.
+/// Returns the shares and pools as they appear in every server's assignment.
 pub(crate) fn assigned_sources(state: &ClusterState) -> BTreeMap<Name, AssignedSource> {
     let one = |(record, source): (&Record, Source)| {
         let addresses = state.servers.values().filter_map(|server| Some((server.name.clone(), address(server)?))).collect();
@@ -71,7 +73,7 @@ pub(crate) fn assigned_sources(state: &ClusterState) -> BTreeMap<Name, AssignedS
     sources(state).map(one).collect()
 }
 
-/// The servers that mount the source of a volume. Those whose mount answers come first.
+/// Returns the servers that mount the share or pool of a volume. Servers whose mount is ready come first.
 pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<Name> {
     let found = sources(state)
         .find(|(record, source)| Some(&record.name) == storage.source.as_ref() && source.driver() == storage.driver);
@@ -86,7 +88,8 @@ pub(crate) fn mounting_servers(state: &ClusterState, storage: &Storage) -> Vec<N
     servers
 }
 
-/// The record with what the manager chooses, unless the change would endanger data.
+/// Validates a new or changed share or pool, and fills in the values that the manager chooses. Rejects changes that would
+/// endanger data.
 pub fn admit(state: &ClusterState, record: Record) -> Result<Record> {
     let (name, before) = (&record.name, find(state, &record.name));
     let spec: Spec = match (record.spec.clone(), before.map(|before| &before.spec)) {
@@ -118,7 +121,7 @@ fn check_paths_disjoint(state: &ClusterState, name: &Name, source: &Source) -> R
     Ok(())
 }
 
-/// Refuses a server that cannot take part.
+/// Rejects a server that cannot take part in a share or pool, because it is not directly reachable at an IPv4 address.
 pub fn check_directly_reachable(server: &ServerSpec) -> Result<()> {
     let refusal = || {
         Error::usage(format!("server {} is behind NAT or a firewall: shares and pools need a direct IPv4 address", server.name))

@@ -1,4 +1,4 @@
-//! Changes of pools: new parts, replaced parts, and a new master.
+//! Validates changes to storage pools: adding parts, replacing a part, and promoting a new master.
 
 use super::health::part_report;
 use crate::{
@@ -15,7 +15,7 @@ use api::{
     spec::{Protocol, PublishedPort},
 };
 
-/// Hands out ports that no pool, container or program of a server has.
+/// Returns an allocator of ports that no pool, container or host program uses.
 fn free_ports(state: &ClusterState) -> impl FnMut() -> Result<u16> {
     let taken: Vec<_> = super::sources(state).flat_map(|(_, source)| source.ports()).collect();
     let mut ports = PORTS.filter(move |port| !taken.contains(port));
@@ -46,7 +46,7 @@ pub fn add(state: &ClusterState, mut spec: Pool) -> Result<Pool> {
     Ok(spec)
 }
 
-/// Parts are appended, or one is replaced.
+/// Validates a change to a pool, which may either append parts or replace exactly one. New parts are given ports.
 pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) -> Result<Pool> {
     if (spec.kind, spec.replicas) != (before.kind, before.replicas) || spec.parts.len() < before.parts.len() {
         return Err(Error::usage(format!("pool {name} cannot shrink, or change its type or replicas")));
@@ -65,7 +65,7 @@ pub fn change(state: &ClusterState, name: &Name, mut spec: Pool, before: &Pool) 
     Ok(Pool { master: before.master, ..spec })
 }
 
-/// Refuses to drop a part that may have the only good copy of something.
+/// Rejects the replacement of a part that may have the only good copy of some data.
 fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usize) -> Result<()> {
     let (old, seen) = (&pool.parts[index], |part: &Part| part_report(state, name, &part.server, part.port));
     if pool.master_part() == Some(old) {
@@ -81,7 +81,8 @@ fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usiz
     let refused = |why: String| {
         Err(Error::conflict(format!("{old} cannot be replaced while {why}")).hint(format!("see: roost pool show {name}")))
     };
-    // MooseFS restores copies from whatever is left. GlusterFS needs both other bricks to mark the new one as empty.
+    // MooseFS restores copies from the remaining parts. GlusterFS needs both other bricks to be up, so that they mark the new one
+    // as empty.
     let needs_all = is_up || pool.kind == PoolType::Gluster;
     match peers.iter().find(|peer| needs_all && *peer != old && seen(peer).fault.is_some()) {
         Some(peer) => refused(format!("{peer} is down")),
@@ -90,9 +91,10 @@ fn check_replaceable(state: &ClusterState, name: &Name, pool: &Pool, index: usiz
     }
 }
 
-/// The pool with the metalogger that has the newest metadata as its master.
+/// Returns the pool with its master moved to the metalogger that has the newest metadata.
 ///
-/// The parts on the old master's server leave the pool. They may have chunks whose ids the new master will hand out again.
+/// The parts on the old master's server are removed from the pool, because they may have chunks whose ids the new master will
+/// reuse.
 pub fn promote(state: &ClusterState, name: &Name, pool: &Pool, request: &Promotion) -> Result<Pool> {
     let Some((master, old)) = pool.master.zip(pool.master_part()) else {
         return Err(Error::usage(format!("pool {name} has no master: only moosefs pools have one")));
@@ -132,7 +134,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// A pool on s0, s1 and s2, and what each reports about its part. Null: the server is lost.
+    /// Builds a pool on s0, s1 and s2, with each server's report about its part. A null report means that the server is lost.
     fn cluster_with_pool(kind: PoolType, reports: [Value; 3]) -> (ClusterState, Pool) {
         let (mut state, parts) = (ClusterState::default(), (0..3).map(|n| format!("s{n}:/srv/p").parse().unwrap()).collect());
         let pool = add(&state, Pool { kind, replicas: 2, parts, master: None }).unwrap();

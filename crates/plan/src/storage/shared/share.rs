@@ -1,9 +1,9 @@
-//! Changes of shares.
+//! Validates new and changed NFS shares.
 
 use crate::workload::workloads;
 use api::{ClusterState, Error, Name, Result, resource::Share, volume::shared_storage::Source};
 
-/// A share is also a volume of the same name, so that name must be free.
+/// Validates a new share and assigns its NFS export id. A share is also a volume of the same name, so that name must be free.
 pub fn add(state: &ClusterState, name: &Name, spec: Share) -> Result<Share> {
     if state.volumes.contains_key(name.as_str())
         || state.reports.values().any(|report| report.usage.volumes.contains(name.as_str()))
@@ -13,13 +13,15 @@ pub fn add(state: &ClusterState, name: &Name, spec: Share) -> Result<Share> {
     let numbers =
         super::sources(state).filter_map(|(_, source)| if let Source::Share(other) = source { Some(other.number) } else { None });
     let taken: Vec<_> = numbers.collect();
-    // A running ganesha cannot give an export id another path, so a new share must not get that of one that was just deleted.
+    // A running NFS-Ganesha cannot change the path of an export id, so a new share must not reuse the id of one that was just
+    // deleted.
     let first = (state.revision % u64::from(u16::MAX)) as u16 + 1;
     let number = (first..=u16::MAX).chain(1..first).find(|number| !taken.contains(number));
     Ok(Share { number: number.ok_or_else(|| Error::conflict("every NFS export id is in use"))?, ..spec })
 }
 
-/// Only the clients change, and none is dropped while an instance there mounts the share.
+/// Validates a change to a share. Only its client servers can change, and none can be removed while an instance on it mounts the
+/// share.
 pub fn change(state: &ClusterState, name: &Name, spec: Share, before: &Share) -> Result<Share> {
     if (&spec.server, &spec.path) != (&before.server, &before.path) {
         return Err(Error::usage(format!("share {name} cannot change its server or path")).hint("add another share"));

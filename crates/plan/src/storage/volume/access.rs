@@ -1,8 +1,8 @@
-//! The servers on which a volume can be mounted.
+//! Determines the servers on which a volume can be mounted.
 
 use api::{ClusterState, Name, volume::Volume};
 
-/// The servers that reach a volume's data. None: it has no data yet, and any server will do.
+/// Returns the servers that can access a volume's data. `None` means that the volume has no data yet, so any server can be used.
 pub fn accessible_from(state: &ClusterState, volume: &Volume) -> Option<Vec<Name>> {
     if volume.capabilities().shared {
         return Some(crate::storage::shared::mounting_servers(state, &volume.storage));

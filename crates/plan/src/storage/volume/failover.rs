@@ -1,13 +1,15 @@
-//! Where copies are kept, and which of them takes over.
+//! Chooses the servers that keep copies of a replicated volume, and the copy that takes over in a failover.
 
 use api::{ClusterState, Error, Name, Result, Span, cluster::server::Liveness, volume::Volume};
 use std::cmp::Reverse;
 
-/// The servers that could get a copy of a volume, best first.
+/// Returns the servers that could get a copy of a volume, best first. The criteria, in order:
 ///
-/// A copy on a server that cannot run the volume's users cannot take over, so such servers come last.
-/// Volumes of one pod can only fail over to a server that has them all. A former holder has most of the data already. The holder needs
-/// either the manager or its copies to go on, so they should not fail together.
+/// 1. The server can run the volume's users. Otherwise its copy could not take over.
+/// 2. It has copies of the pod's other volumes, because they can only fail over together.
+/// 3. It is not a manager. The holder needs the manager or its copies to continue, so they should not fail together.
+/// 4. It held the volume before, and so already has most of the data.
+/// 5. It has the most free disk space.
 pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
     let group = super::group(state, &volume.name);
     let has_sibling =
@@ -27,19 +29,20 @@ pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Nam
     std::collections::BTreeSet::from_iter(ranked).into_iter().map(|(_, name)| name).collect()
 }
 
-/// A server that has a complete copy of each volume of a group.
+/// A server that could take over in a failover, because it has a complete copy of each volume of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub server: Name,
-    /// The writes of at most this time are missing in its copies.
+    /// The maximum span of recent writes that the server's copies lack.
     pub loss: Span,
-    /// Each copy is within the loss that is declared for it.
+    /// Whether each copy is within its volume's declared recovery point objective (RPO).
     pub is_fresh: bool,
-    /// The containers find room there.
+    /// Whether the server has enough capacity for the containers that use the volumes.
     pub fits: bool,
 }
 
-/// The copy that takes over. One that is too old needs a person who accepts its loss.
+/// Chooses the copy that takes over in a failover. A copy that is older than the RPO qualifies only if the user has accepted a
+/// loss that large.
 pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepted: Span) -> Result<&'a Candidate> {
     let name = &volume.name;
     let allowed = candidates.iter().filter(|one| one.is_fresh || one.loss <= accepted);
@@ -47,7 +50,7 @@ pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepte
         let Some(Candidate { server, loss, .. }) = candidates.iter().min_by_key(|one| one.loss) else {
             return Error::conflict(format!("volume {name} cannot fail over: no server that answers has a complete copy"));
         };
-        // One second more, because the loss is measured again when the command is typed.
+        // Add one second, because the loss is measured again when the user runs the suggested command.
         let (seconds, declared) = (loss.0.div_ceil(1000) + 1, volume.replication.map_or(0, |replication| replication.rpo.0 / 1000));
         Error::conflict(format!("volume {name} does not fail over: its newest copy, on {server}, lacks up to {seconds}s of writes, and {declared}s are declared"))
             .hint(format!("to accept that loss: roost volume failover {name} --accept-loss {seconds}s"))

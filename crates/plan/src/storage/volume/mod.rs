@@ -1,4 +1,5 @@
-//! Decisions about volumes. They follow from capabilities, never from the name of a driver.
+//! Decides which servers hold each volume, and how volumes move between servers. Decisions depend on a volume's capabilities,
+//! never on the name of its driver.
 
 mod access;
 mod failover;
@@ -21,20 +22,21 @@ use std::{
     sync::Arc,
 };
 
-/// Volumes that have to be on one server, because some pod mounts two of them.
+/// A set of volumes that must be on the same server, because pods mount them together.
 pub type Group = BTreeSet<String>;
 
-/// Whether several servers reach the same data under this name.
+/// Whether the volume is on shared storage, so that several servers see the same data.
 pub fn is_shared(state: &ClusterState, name: &str) -> bool {
     state.volumes.get(name).is_some_and(|volume| volume.capabilities().shared)
 }
 
-/// The volumes of a template that are on the disks of one server.
+/// Returns the volumes of a template that are stored on a single server's disks.
 pub fn local<'a>(state: &'a ClusterState, template: &'a PodTemplate) -> impl Iterator<Item = &'a str> {
     template.volumes().filter(|name| !is_shared(state, name))
 }
 
-/// Every template that runs, may run again, or is about to. A job that is being upgraded or was rolled back has several.
+/// Returns every pod template that is running, may run again or is about to run. A job that is being upgraded or was rolled back
+/// has several.
 fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, &PodTemplate)> {
     let lone = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
     lone.chain(state.jobs.iter().flat_map(|(name, spec)| {
@@ -45,7 +47,8 @@ fn templates(state: &ClusterState) -> impl Iterator<Item = (Owner<'_>, &PodTempl
     }))
 }
 
-/// The templates that mount a volume of this name, on any server. A job also counts for the anonymous volumes of all its slots.
+/// Returns the templates that mount a volume of this name, on any server. A job's templates also count as mounting the anonymous
+/// volumes of all its slots.
 pub fn mounting<'a>(state: &'a ClusterState, name: &'a str) -> impl Iterator<Item = (Owner<'a>, &'a PodTemplate)> {
     let job = Slot::from_volume_name(name).map(|slot| slot.job);
     templates(state).filter(move |(owner, template)| {
@@ -58,7 +61,7 @@ pub fn users<'a>(state: &'a ClusterState, group: &'a Group) -> BTreeSet<Owner<'a
     group.iter().flat_map(|name| mounting(state, name)).map(|(owner, _)| owner).collect()
 }
 
-/// The servers on which a container or job has instances or data. Empty while it waits for its first place.
+/// Returns the servers on which a container or job has instances or data. The set is empty until its first placement.
 pub fn servers_of<'a>(state: &'a ClusterState, owner: Owner<'_>) -> BTreeSet<&'a Name> {
     match owner {
         Owner::Container(name) => {
@@ -72,7 +75,7 @@ pub fn servers_of<'a>(state: &'a ClusterState, owner: Owner<'_>) -> BTreeSet<&'a
     }
 }
 
-/// A volume and all that must be on the same server.
+/// Returns a volume together with all volumes that must be on the same server.
 pub fn group(state: &ClusterState, name: &str) -> Group {
     let (mut group, mut open) = (Group::new(), vec![name]);
     while let Some(name) = open.pop() {
@@ -83,14 +86,15 @@ pub fn group(state: &ClusterState, name: &str) -> Group {
     group
 }
 
-/// The server of the first instance that mounts a volume.
+/// Returns the server of the oldest instance that mounts a volume.
 pub fn first_server<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Name> {
     let all = workloads(state).flat_map(|workload| workload.placements().iter().map(move |one| (workload.template_of(one), one)));
     let mounting = all.filter(|(template, _)| template.is_some_and(|template| template.volumes().any(|own| own == name)));
     mounting.map(|(_, one)| one).min_by_key(|one| one.id).map(|one| &one.server)
 }
 
-/// The cluster after a group has got a new holder. Instances elsewhere are out of the plan, and the planner places them again.
+/// Returns the cluster state after a group of volumes has moved to the server `to`. Their users' instances on other servers are
+/// removed from the plan, so that the planner places them again.
 pub fn relocated(state: &ClusterState, group: &Group, to: &Name, why: Departure) -> ClusterState {
     let mut next = state.clone();
     let had_data = group.iter().any(|name| state.volumes.get(name).is_some_and(|volume| volume.holder.is_some()));
@@ -124,14 +128,15 @@ fn hand_over(volume: &mut Volume, to: &Name, why: Departure) {
     (volume.epoch, volume.failed_over) = (volume.epoch + 1, why == Departure::Lost);
 }
 
-/// Ends a move, and has its target remove what has arrived.
+/// Ends a volume's move, and marks the target server so that it deletes the data that it has received.
 pub fn end_move(volume: &mut Volume) {
     if let Some(moving) = volume.moving.take() {
         volume.former.entry(moving.to).or_insert(Departure::Dropped);
     }
 }
 
-/// A container that had ended is not run again. An app remembers where the volumes of its parts are.
+/// Pins a container to the server that its volumes have moved to, and records that server in the container's app, if any. A
+/// container that had already exited stays stopped.
 fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placement: Option<&Placement>) {
     let has_ended = old_placement
         .and_then(|one| next.report_of(one))
@@ -146,7 +151,7 @@ fn repin_container(next: &mut ClusterState, name: &Name, to: &Name, old_placemen
     }
 }
 
-/// What a server is told about volumes.
+/// Returns the volumes for a server's assignment, each with the server's role for it.
 pub(crate) fn assigned_volumes<'a>(
     state: &ClusterState,
     server: &Name,
@@ -183,14 +188,14 @@ fn role(volume: &Volume, server: &Name) -> Option<Role> {
     roles.into_iter().find_map(|(has, role)| has.then_some(role))
 }
 
-/// A volume with a record, and the only servers that can mount it.
+/// A volume that has a record, together with the only servers that can mount it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct VolumeAffinity<'a> {
     pub volume: &'a str,
     pub servers: Vec<Name>,
 }
 
-/// What ties a template to servers.
+/// Returns the volumes of a template that restrict which servers it can run on.
 pub(crate) fn affinities<'a>(state: &ClusterState, template: &'a PodTemplate) -> Vec<VolumeAffinity<'a>> {
     template
         .volumes()

@@ -1,4 +1,5 @@
-//! Volumes whose data is not where the cluster believes, because the manager was restored from a backup older than their last move.
+//! Recovers volumes whose data is not on the recorded server, because the manager was restored from a backup that is older than
+//! their last move.
 
 use super::{Group, mounting, relocated};
 use api::{
@@ -9,10 +10,12 @@ use api::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Servers may remember epochs that the restored manager has not seen.
+/// The amount by which an adopted volume's epoch is raised, because servers may have stored epochs that the restored manager has
+/// never seen.
 const SKIPPED_EPOCHS: u64 = 1 << 20;
 
-/// Records where the saved volumes of lone containers on other servers were. With a record, a volume is never made again empty.
+/// Creates a record for each backed-up volume that only standalone containers use and that was on a single server other than the
+/// manager. The record pins the volume to that server, so that it is never recreated empty elsewhere.
 pub fn pin_saved(state: &mut ClusterState, manager: &Name, parts: &BTreeMap<Name, Contents>) {
     let others = parts.iter().filter(|(server, _)| *server != manager);
     for (server, name) in others.flat_map(|(server, part)| part.volumes.iter().map(move |name| (server, name))) {
@@ -25,7 +28,7 @@ pub fn pin_saved(state: &mut ClusterState, manager: &Name, parts: &BTreeMap<Name
     }
 }
 
-/// The servers that have data under a volume's name, if its holder says that it has none or has left the cluster.
+/// Returns the servers that have data under a volume's name, if its recorded holder reports no such data or has left the cluster.
 pub fn servers_with_stray_data<'a>(state: &'a ClusterState, name: &str) -> Vec<&'a Name> {
     let has = |server: &Name| state.reports.get(server).map(|report| report.usage.volumes.contains(name));
     let holder = state.volumes.get(name).and_then(|volume| volume.holder.as_ref());
@@ -33,7 +36,8 @@ pub fn servers_with_stray_data<'a>(state: &'a ClusterState, name: &str) -> Vec<&
     state.servers.keys().filter(|server| is_missing && has(server) == Some(true)).collect()
 }
 
-/// The cluster after a server has become the holder of the data that it has. No copy counts until it has been made again.
+/// Returns the cluster state after the server `by` has become the holder of a group of volumes whose data it already has.
+/// Existing copies are marked as incomplete until they have been made again.
 pub fn adopted(state: &ClusterState, group: &Group, by: &Name) -> ClusterState {
     let mut next = relocated(state, group, by, Departure::Lost);
     for name in group {

@@ -1,4 +1,4 @@
-//! Key rotation, and servers behind NAT.
+//! Tests of WireGuard key rotation and of servers behind NAT.
 
 use crate::{
     Origin, assignment, detect_nat,
@@ -28,7 +28,8 @@ fn store(state: &mut ClusterState, servers: Vec<ServerSpec>) {
     state.servers.extend(servers.into_iter().map(|server| (server.name.clone(), Arc::new(server))));
 }
 
-/// Takes a server's report in, and one step. Says whether s1 may switch; None when its rotation is over.
+/// Stores a server's key report and runs one rotation step. Returns whether s1 may switch to its new key, or `None` if its
+/// rotation has finished.
 fn step_with_report(state: &mut ClusterState, server: &str, keys: KeyReport) -> Option<bool> {
     Arc::make_mut(state.reports.get_mut(server).unwrap()).keys = keys;
     store(state, key_rotation::steps(state, Timestamp(7)));

@@ -1,4 +1,4 @@
-//! Finding the hop that is broken.
+//! Tests of how the network path check identifies the broken hop.
 
 use crate::{path_checks, tests::simulation::world};
 use api::{

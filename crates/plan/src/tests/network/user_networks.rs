@@ -1,4 +1,4 @@
-//! Stories and laws of networks beside the cluster's own.
+//! Scenario and property tests of user-created networks.
 
 use crate::{
     assignment, name_table,
@@ -18,7 +18,7 @@ fn three_servers(commands: &str) -> World {
     world
 }
 
-/// `a s1 eth1 10.9.0.2 blue`, a line for each lease.
+/// Lists all address leases, one per line, in the form `a s1 eth1 10.9.0.2 blue`.
 fn leases(world: &World) -> String {
     let all = world.state.placements().flat_map(|(owner, one)| one.leases.iter().map(move |lease| (owner, one, lease)));
     let line = |(owner, one, Lease { network, number, address }): (Owner<'_>, _, &Lease)| {
@@ -193,7 +193,8 @@ fn a_container_gets_the_address_that_another_releases_in_the_same_pass() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
-    /// That planning twice changes nothing, and what the checker says, is looked at in each step of the world.
+    /// No two leases ever have the same address. At each step the simulation also runs the plan checker, and verifies that
+    /// planning again changes nothing.
     #[test]
     fn no_address_is_ever_leased_twice(steps in prop::collection::vec((0..5u8, 1..7u8, prop::bool::ANY), 1..40)) {
         let mut world = three_servers("network n1 subnet=10.9.0.0/29\nnetwork n2 type=routed subnet=10.8.0.0/26");

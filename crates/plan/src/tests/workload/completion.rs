@@ -1,10 +1,10 @@
-//! Stories of jobs that run to completion: what is done stays done.
+//! Tests of jobs that run to completion: a completed slot is not run again.
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::tests::simulation::World;
 use api::plan::{RolloutState, Wanted};
 
-/// Where instances shall run, or have done their work.
+/// Returns the slot and server of each of a job's instances that is meant to run or has completed, sorted by slot.
 fn placed_slots(world: &World, job: &str) -> Vec<(u32, String)> {
     let ones = world.plan(job).placements.iter().filter(|one| one.wanted == Wanted::Run);
     let mut kept: Vec<_> = ones.map(|one| (one.slot, one.server.to_string())).collect();

@@ -1,4 +1,4 @@
-//! Stories of volumes: an instance is where its data is, or waits.
+//! Tests of data locality: an instance runs on the server that has its volumes, or waits for that server.
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::{storage::locality, tests::simulation::World};
@@ -8,7 +8,7 @@ use api::{
 };
 use std::sync::Arc;
 
-/// Where each slot of a job was placed and shall run.
+/// Returns the server of each of a job's instances that is meant to run, in slot order.
 fn slot_servers(world: &World, job: &str) -> Vec<String> {
     let mut slots: Vec<_> = world.plan(job).placements.iter().filter(|one| one.wanted == Wanted::Run).collect();
     slots.sort_by_key(|one| one.slot);
@@ -95,7 +95,7 @@ fn a_recreated_single_instance_job_returns_to_its_volume() {
     assert_eq!(slot_servers(&world, "db"), homes);
 }
 
-/// Deletes a job as the API does, with the record of where its data is.
+/// Deletes a job as the API does, which includes storing a record of where its data is.
 fn delete(world: &mut World, job: &str) {
     let spec = world.state.jobs[job].clone();
     let record = locality::deleted_job_record(&world.state, &spec, world.now).unwrap();

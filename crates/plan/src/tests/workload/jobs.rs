@@ -1,4 +1,4 @@
-//! Stories of jobs: placed, scaled, failed, moved, lost.
+//! Tests of job scheduling: placement, scaling, failures, draining and lost servers.
 
 use crate::tests::simulation::{World, name, world};
 use api::plan::Wanted;

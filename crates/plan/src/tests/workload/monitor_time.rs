@@ -1,10 +1,10 @@
-//! Stories of upgrades that begin well.
+//! Tests of an upgrade's monitor time, which catches a new revision that starts well and fails later.
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::tests::simulation::World;
 use api::plan::RolloutState;
 
-/// Looks until an instance of this revision answers.
+/// Plans until an instance of this revision of the job `web` is ready, and then once more.
 fn plan_until_ready(world: &mut World, revision: u32) {
     for _ in 0..200 {
         world.step();

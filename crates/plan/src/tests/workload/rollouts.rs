@@ -1,4 +1,4 @@
-//! Stories of upgrades.
+//! Tests of rolling upgrades and rollbacks of jobs.
 
 use crate::tests::simulation::{World, world};
 use api::plan::{RolloutState, Wanted};
@@ -9,7 +9,8 @@ pub fn three_servers(commands: &str) -> World {
     world
 }
 
-/// Looks until the upgrade has ended, and counts the fewest instances that ever answered and the most there ever were.
+/// Plans until the job's upgrade has finished or rolled back. Returns the minimum number of ready instances and the maximum
+/// number of instances seen on the way.
 pub fn run_upgrade(world: &mut World, job: &str) -> (usize, usize) {
     let (mut fewest, mut most) = (usize::MAX, 0);
     for _ in 0..2_000 {

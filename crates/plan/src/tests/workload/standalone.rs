@@ -1,4 +1,4 @@
-//! Stories of lone containers.
+//! Tests of standalone containers, which do not belong to a job.
 
 use crate::tests::simulation::{World, name, world};
 use api::plan::Wanted;
@@ -90,7 +90,7 @@ fn an_instance_that_disappears_from_the_reports_is_gone_at_once() {
     let (begun, told) = (placed(&world).placed, world.state.clone());
     world.run("look");
     assert!(world.state.container_plans.is_empty() && world.now.since(begun) < api::Span::seconds(1));
-    // Of one it never named it may just not know yet.
+    // If the server has never reported the instance, its assignment may just not have arrived yet.
     let unnamed = api::ClusterState { departed: Default::default(), ..told };
     let proposal = crate::propose(&unnamed, world.now, 0);
     assert!(proposal.containers.is_empty() && proposal.requeue_after.is_some(), "{proposal:?}");

@@ -1,4 +1,5 @@
-//! Instances leave their balancers before they stop, and jobs with data are replaced one server at a time.
+//! Tests that instances are removed from load balancers before they stop, and that jobs with data are replaced one server at a
+//! time.
 
 use super::rollouts::{revisions, run_upgrade, three_servers};
 use crate::{
@@ -15,7 +16,7 @@ use proptest::prelude::*;
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Adds a record without expanding it, so that it brings no containers.
+/// Adds a resource record without expanding it, so that no containers are created for it.
 fn add_record(world: &mut World, spec: Spec) {
     let record = Record { name: name("front"), generation: 1, created: world.now, changed: world.now, spec, history: Vec::new() };
     world.state.records.insert(Arc::new(record));
@@ -37,7 +38,7 @@ fn retired(world: &World) -> Vec<&Placement> {
     world.plan("web").placements.iter().filter(|one| one.wanted != Wanted::Run).collect()
 }
 
-/// Plans until an instance is retired, and gives the timeout and the delay of its withdrawal in milliseconds.
+/// Plans until an instance is retired, and returns the timeout and the delay of its withdrawal in milliseconds.
 fn first_withdrawal(world: &mut World) -> Option<(u64, u64)> {
     for _ in 0..20 {
         if retired(world).is_empty() {
@@ -136,7 +137,7 @@ fn in_the_host_network_a_replacement_starts_first_only_on_a_server_without_an_in
     }
 }
 
-/// Runs an upgrade to its end, and calls `check` with the world before and after each step.
+/// Runs an upgrade to its end, and calls `check` with the cluster before and after each planning pass.
 fn each_step(world: &mut World, mut check: impl FnMut(&World, &World)) {
     for _ in 0..2_000 {
         let before = world.clone();
@@ -155,7 +156,7 @@ fn upgrading(servers: usize, count: usize, options: &str) -> World {
     world(&format!("{servers}job web {count} {options}\nsettle\nupgrade web {options} image=web:2"))
 }
 
-/// Makes the newest revision fail once `after` of its instances serve, so that the upgrade is rolled back.
+/// Fails the newest instance of revision 2 once `after` instances of that revision are ready, so that the upgrade is rolled back.
 fn fail_after(world: &mut World, after: usize) {
     for _ in 0..500 {
         let serving = world.plan("web").placements.iter().filter(|one| one.revision == 2 && world.state.is_ready(one)).count();

@@ -1,7 +1,7 @@
-//! Jobs that run to completion: a slot whose program ended well has done its work.
+//! Jobs that run to completion: a slot is completed when its process exits with code 0.
 //!
-//! That is so for jobs whose restart policy is `on-failure`. The plan remembers it, so that nothing
-//! is done twice when a server is lost or emptied afterwards. The instance stays for its logs and files, as long as its server does.
+//! This applies to jobs with the restart policy `on-failure`. The plan records completion, so that the work is not repeated when
+//! a server is later lost or drained. The instance is kept for its logs and files as long as its server is in the cluster.
 
 use super::Draft;
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
 use api::plan::{Completed, JobPlan, Wanted};
 
 impl Draft<'_> {
-    /// Notes what has been done, and forgets what was done for another job or in a revision that is forgotten.
+    /// Records newly completed slots. Discards completions that belong to an earlier job of this name or to a revision that is no
+    /// longer in the history.
     pub(super) fn record_completions(&mut self, view: &ClusterView<'_>) {
         let (spec, now) = (self.spec, view.now.max(self.spec.created));
         for one in
@@ -27,7 +28,8 @@ impl Draft<'_> {
         self.plan.failures = failures;
     }
 
-    /// Forgets slots that the job has no more, once nothing else changes: as long as their instances are there, these need no room.
+    /// Discards the completions of slots above the job's count. A completion is kept while its instance exists, because it
+    /// exempts the instance from reserving capacity. Call this after all other changes.
     pub fn prune_completions(&mut self) {
         let JobPlan { placements, completed, .. } = &mut self.plan;
         let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));

@@ -1,8 +1,8 @@
-//! Homes: on which server the data of a job's slots is.
+//! Tracks the home of each job slot: the server that has the slot's data.
 //!
-//! A slot whose template has [data](crate::data) goes back to the server that has it, or waits for it: an empty volume of the same name on
-//! another server would look like lost data. It begins with empty ones elsewhere only when a person has said so
-//! ([`JobSpec::emptied`]), or when its server was removed from the cluster.
+//! A slot whose template has [data](crate::data) returns to its home or waits for it, because an empty volume of the same name on
+//! another server would look like data loss. The slot starts elsewhere with empty volumes only if the user asked for that
+//! ([`JobSpec::emptied`]), or if its server was removed from the cluster.
 
 use super::{Draft, Job};
 use crate::{planner::cluster_view::ClusterView, storage::locality, workload::template::template_of};
@@ -14,7 +14,7 @@ use api::{
 use std::collections::BTreeSet;
 
 impl Draft<'_> {
-    /// Forgets homes that are none any more, and notes new ones.
+    /// Removes homes that are no longer valid, and records new ones.
     pub(super) fn update_homes(&mut self, view: &ClusterView<'_>) {
         let spec = self.spec;
         self.plan.homes.retain(|home| view.index(&home.server).is_some() && is_data_current(spec, home.slot, home.since));
@@ -29,13 +29,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Where the data of a slot is.
+    /// Returns the positions of the servers that have the slot's data.
     pub(super) fn homes(&self, view: &ClusterView<'_>, slot: u32) -> Vec<usize> {
         homes(view, Job { spec: self.spec, plan: &self.plan }, slot)
     }
 }
 
-/// The plan with which a new job begins. Admission has refused the job if its data cannot be assigned to its slots.
+/// Returns the initial plan of a new job. Admission has already rejected the job if its data cannot be assigned to its slots.
 pub(super) fn initial_plan(view: &ClusterView<'_>, spec: &JobSpec) -> JobPlan {
     let homes = locality::initial_homes(view.state, spec, locality::base_container(view.state, &spec.template));
     JobPlan { homes: homes.unwrap_or_default(), ..JobPlan::default() }
@@ -49,18 +49,18 @@ fn revisions_with_data(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -
     revisions
 }
 
-/// Whether data from then has not been given up since.
+/// Whether data written at `since` is still wanted: the job has not been recreated and the slot has not been emptied since then.
 fn is_data_current(spec: &JobSpec, slot: u32, since: api::Timestamp) -> bool {
     since >= spec.created && spec.emptied.iter().all(|emptied| emptied.slot != slot || since >= emptied.at)
 }
 
-/// Has this instance written to volumes, as far as anybody knows? One that a living server never started has not.
+/// Whether this instance may have written to its volumes. An instance that a live server never started has not.
 fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placement) -> bool {
     let ran = || match view.server(&placement.server) {
         Some(server) if server.liveness == Liveness::Alive => view.report(placement).is_some_and(|report| report.has_run()),
         known => known.is_some(),
     };
-    // It cannot start before each of its volumes has a holder.
+    // An instance cannot start until each of its volumes has a holder.
     let waits = |name| {
         view.state.volumes.get(name).is_some_and(|volume| crate::storage::volume::accessible_from(view.state, volume).is_none())
     };
@@ -68,7 +68,7 @@ fn may_have_written(view: &ClusterView<'_>, spec: &JobSpec, placement: &Placemen
     could_run() && placement.wanted == Wanted::Run && is_data_current(spec, placement.slot, placement.placed) && ran()
 }
 
-/// Is a home noted for every instance that has one?
+/// Whether the plan records a home for every instance that needs one.
 pub(super) fn are_recorded(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> bool {
     let noted = |one: &Placement| plan.homes.binary_search_by_key(&one.slot, |home| home.slot).is_ok();
     let stateful = revisions_with_data(view, spec, plan);

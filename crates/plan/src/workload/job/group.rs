@@ -1,4 +1,4 @@
-//! Groups: jobs that share one server.
+//! Placement groups: jobs that must run on the same server.
 
 use crate::{
     planner::cluster_view::ClusterView,
@@ -20,15 +20,15 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
-/// The server of each group that has one.
+/// The anchor server of each placement group that has one.
 #[derive(Default)]
 pub(crate) struct Groups {
     anchors: HashMap<Name, usize>,
 }
 
 impl Groups {
-    /// A group is where most of its slots are, each where its newest instance is; servers that are lost or being drained
-    /// aside.
+    /// Anchors each group on the server that has most of its slots. A slot counts where its newest instance is. Lost and draining
+    /// servers are ignored.
     pub fn from_view(view: &ClusterView<'_>) -> Self {
         let mut counts: HashMap<&Name, BTreeMap<usize, usize>> = HashMap::new();
         for (job, spec) in &view.state.jobs {
@@ -43,12 +43,13 @@ impl Groups {
         Self { anchors: anchors.collect() }
     }
 
-    /// Where a group is.
+    /// Returns the position of the server on which a group is anchored.
     pub fn anchor(&self, group: Option<&Name>) -> Option<usize> {
         self.anchors.get(group?).copied()
     }
 
-    /// Chooses a place for a group that has none: where the whole of it fits, if there is such a server.
+    /// Anchors the job's group, if it has no anchor yet, on a server where the whole group fits. Does nothing if there is no such
+    /// server.
     pub fn choose_anchor(&mut self, cluster: &ClusterView<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
         let Some(group) = spec.placement.group.as_ref().filter(|group| !self.anchors.contains_key(*group)) else { return };
         let whole = GroupRequirements::collect(cluster, group);
@@ -76,7 +77,7 @@ impl Groups {
             let enemies = whole.members.iter().flat_map(|member| fleet.anti_affinity.avoided_by(member));
             enemies.into_iter().any(|enemy| fleet.anti_affinity.is_on(enemy, server))
         };
-        // Only where the best is barred to another job of the group, all have to be looked at.
+        // Scan all servers only if the best one violates an `avoid` rule of another job in the group.
         let fitting = (0..fleet.hosts.len()).filter(|server| fit(view, *server, &slot).is_ok() && !meets(*server));
         let best = match first {
             Some(server) if meets(server) => fitting.min_by_key(|server| view.score(*server, &slot)),
@@ -87,7 +88,7 @@ impl Groups {
         }
     }
 
-    /// Says that an instance of a group was put there: the others follow.
+    /// Anchors a group on the server where its first instance was placed, so that the other instances follow.
     pub fn record_placement(&mut self, group: Option<&Name>, server: usize) {
         if let Some(group) = group {
             self.anchors.entry(group.clone()).or_insert(server);
@@ -95,8 +96,8 @@ impl Groups {
     }
 }
 
-/// The newest instance of each slot, of those that hold their group somewhere. While a group moves, the old ones no longer
-/// hold it; one that is on its way out for want of room does, until it is gone.
+/// Returns the id and server of each slot's newest instance that counts towards the group's anchor. While a group moves, its old
+/// instances no longer count. An instance that is stopping to free capacity counts until it is gone.
 fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
     let mut newest: BTreeMap<u32, (InstanceId, usize)> = BTreeMap::new();
     let own = plan.placements.iter().filter(|placement| placement.belongs_to(spec.created) && placement.slot <= spec.count);
@@ -107,14 +108,15 @@ fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -
     newest
 }
 
-/// The server an instance holds its group on.
+/// Returns the instance's server if the instance counts towards its group's anchor: it must still exist, on a server that is
+/// neither lost nor draining.
 fn anchoring_server(view: &ClusterView<'_>, placement: &Placement) -> Option<usize> {
     let at = view.index(&placement.server).filter(|_| !view.is_gone(placement, placement.wanted))?;
     let server = &view.servers[at];
     (server.liveness != Liveness::Lost && !server.spec.draining).then_some(at)
 }
 
-/// A group as one thing to be placed.
+/// The combined requirements of all jobs in a group.
 struct GroupRequirements<'l> {
     members: Vec<&'l Name>,
     resources: Resources,
@@ -153,7 +155,7 @@ impl<'l> GroupRequirements<'l> {
     }
 }
 
-/// The servers a job names, as positions. None: any.
+/// Returns the positions of the servers that the placement rules allow. `None` means any server.
 pub(super) fn allowed_servers(view: &ClusterView<'_>, rules: &PlacementRules) -> Option<ServerSet> {
     if rules.servers.is_empty() {
         return None;

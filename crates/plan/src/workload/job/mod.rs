@@ -1,5 +1,5 @@
-//! Jobs: from what is asked for, planned and reported, to what has to change. First without placing anything (this file,
-//! `slot`, `rollout`), so that everything given back is known before anything is given out (`place`).
+//! Plans jobs: compares the spec, the plan and the reports, and decides what has to change. Changes that need no new placement
+//! come first (this file, `slot`, `rollout`), so that all released capacity is known before any is allocated (`place`).
 
 mod completion;
 mod data_homes;
@@ -28,14 +28,15 @@ use api::{
 };
 use std::collections::{HashMap, HashSet};
 
-/// An instance that has lived and served this long has put its slot's failures behind it. One that fails sooner each time
-/// is one that keeps failing, also when it served for a moment.
+/// A slot's failure count is reset once its instance is ready and at least this old. An instance that always fails sooner counts
+/// as failing repeatedly, even if it was briefly ready.
 pub(crate) const FAILURE_RESET_AGE: Span = Span::seconds(10);
 
-/// Rounds in which an upgrade comes to rest: each retires instances or ends a wait, and there are few kinds of either.
+/// The maximum number of reconcile rounds for a job that is upgrading. Each round retires instances or ends a wait, and there are
+/// only a few kinds of each.
 const MAX_RECONCILE_ROUNDS: usize = 8;
 
-/// A job's plan as it is being changed.
+/// The working copy of a job's plan during one planning pass.
 pub(crate) struct Draft<'a> {
     pub name: &'a Name,
     pub spec: &'a JobSpec,
@@ -43,30 +44,30 @@ pub(crate) struct Draft<'a> {
     /// The revision that instances should run.
     pub target: u32,
     pub needs: Vec<Need>,
-    /// How its slots stood before anything was placed.
+    /// The state of the job's slots before anything was placed.
     slots: slot::SlotSummary,
-    /// Slots for which there was no place.
+    /// The slots that fit on no server.
     pub unplaced: Vec<u32>,
-    /// Instances placed, or stopped to make room, in this look.
+    /// The number of instances that this planning pass has placed, or stopped to free capacity.
     pub started: u32,
-    /// As many an upgrade may begin in this look.
+    /// The number of replacements that an upgrade may start in this planning pass.
     batch: u32,
-    /// For the events.
+    /// Messages for the event log.
     pub notes: Vec<String>,
-    /// When something is due though nothing is reported.
+    /// The time at which the job must be planned again even if no new report arrives.
     pub wake: Option<Timestamp>,
-    /// Servers that slots with failures ran on lately.
+    /// The servers on which each failing slot ran recently.
     failed_servers: HashMap<u32, Vec<usize>>,
 }
 
-/// A job as it is asked for and planned.
+/// A job's spec together with its plan.
 #[derive(Clone, Copy)]
 pub(crate) struct Job<'a> {
     pub spec: &'a JobSpec,
     pub plan: &'a JobPlan,
 }
 
-/// The cluster as places are looked for in it.
+/// The read-only cluster data that is needed to search for a placement.
 #[derive(Clone, Copy)]
 pub(crate) struct PlacementInputs<'a, 'f> {
     pub view: &'a ClusterView<'f>,
@@ -84,22 +85,22 @@ pub(crate) struct Need {
 /// Why a slot needs an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// It has none.
+    /// The slot has no instance.
     New,
-    /// Its last one failed.
+    /// The slot's last instance failed.
     Failed,
-    /// It was on this server, which is lost.
+    /// The slot's instance was on this server, which is lost.
     Lost(Name),
-    /// Its instance runs, but its checks fail.
+    /// The slot's instance is running, but its health checks fail.
     Unhealthy,
-    /// Its instance has to leave this server.
+    /// The slot's instance has to leave this server.
     Moved(Name),
-    /// Its instance runs another revision.
+    /// The slot's instance runs a revision other than the target.
     Outdated,
 }
 
 impl<'a> Draft<'a> {
-    /// All that follows for a job without placing anything. None when nothing does.
+    /// Creates the draft and applies every change that needs no new placement. Returns `None` if there is nothing to change.
     pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
         if plan.is_some_and(|plan| is_steady(view, groups, spec, plan)) {
             return None;
@@ -123,8 +124,8 @@ impl<'a> Draft<'a> {
         Some(draft)
     }
 
-    /// Every change that needs no new place. What is retired may be what an upgrade has waited for, and the other way round: an
-    /// upgrade is looked at until nothing changes any more.
+    /// Applies every change that needs no new placement. During an upgrade this repeats until the plan stops changing, because
+    /// retiring an instance can unblock the upgrade, and the reverse.
     pub fn reconcile(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.reconcile_once(view, groups);
         for _ in 1..MAX_RECONCILE_ROUNDS {
@@ -161,12 +162,13 @@ impl<'a> Draft<'a> {
         self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
     }
 
-    /// Asks for a look at this time at the latest.
+    /// Requests another planning pass no later than `at`.
     pub(crate) fn wake_at(&mut self, at: Timestamp) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// A job deleted and made anew under the same name begins anew, whatever the plan of the old one says.
+    /// Stops the instances of a deleted job that had the same name, and discards its rollout and failures. A recreated job starts
+    /// from scratch.
     fn discard_predecessor(&mut self) {
         let created = self.spec.created;
         for placement in &mut self.plan.placements {
@@ -178,7 +180,7 @@ impl<'a> Draft<'a> {
         self.plan.failures.retain(|failures| failures.last >= created && failures.slot <= self.spec.count);
     }
 
-    /// Stops what has drained.
+    /// Stops the draining instances whose process has exited.
     fn stop_drained(&mut self, view: &ClusterView<'_>) {
         for placement in &mut self.plan.placements {
             if placement.wanted == Wanted::Drain
@@ -189,7 +191,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Drops what is gone, so that its room and address are free.
+    /// Removes the placements of instances that no longer exist, which frees their capacity and addresses.
     fn remove_gone(&mut self, view: &ClusterView<'_>) {
         let failures: HashMap<u32, Timestamp> =
             self.plan.failures.iter().map(|failures| (failures.slot, retry_at(failures))).collect();
@@ -204,7 +206,8 @@ impl<'a> Draft<'a> {
             if absent && placement.wanted != Wanted::Run && view.may_be_in_transit(placement) {
                 wake = Some(placement.placed.after(crate::planner::cluster_view::REPORT_GRACE));
             }
-            // A failed one keeps its room until its slot is tried again, and reminds us where it failed.
+            // A failed instance keeps its placement until the slot is retried. That keeps its capacity reserved and records where
+            // it failed.
             let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| view.now < *at);
             held || !view.is_gone(placement, placement.wanted)
         });
@@ -213,7 +216,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Instances whose program ended are stopped at once, and counted as failures.
+    /// Stops the instances whose process has exited, and counts them as failures. Also stops the instances of a rolled-back
+    /// revision that are not ready.
     fn stop_exited(&mut self, view: &ClusterView<'_>) {
         let abandoned = self.abandoned_revision();
         let mut failed = Vec::new();
@@ -243,7 +247,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A slot whose instance has served for a while has not failed.
+    /// Resets the failure count of each slot whose instance is ready and older than `FAILURE_RESET_AGE`.
     fn reset_failures(&mut self, view: &ClusterView<'_>) {
         if self.plan.failures.is_empty() {
             return;
@@ -265,7 +269,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A slot that failed waits for its pause, and is tried again after it.
+    /// Delays the replacement of a failed slot until its backoff has expired.
     fn apply_backoff(&mut self, view: &ClusterView<'_>) {
         let pauses: HashMap<u32, SlotFailures> =
             self.plan.failures.iter().map(|failures| (failures.slot, failures.clone())).collect();
@@ -289,7 +293,8 @@ impl<'a> Draft<'a> {
         self.needs = kept;
     }
 
-    /// Slots without an instance wait for what has to come first. Those that have one go on as they are, also with another revision.
+    /// Makes slots without an instance wait for the job's start-order dependencies. Slots that have an instance are not affected,
+    /// even during an upgrade.
     fn apply_start_order(&mut self, view: &ClusterView<'_>) {
         if self.is_upgrading() {
             return;
@@ -303,12 +308,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Servers that a slot had better keep away from.
+    /// Returns the servers on which a slot failed recently, and which it should avoid if possible.
     pub(crate) fn failed_servers(&self, slot: u32) -> &[usize] {
         self.failed_servers.get(&slot).map_or(&[], Vec::as_slice)
     }
 
-    /// Slots with instances that are on their way out.
+    /// Returns the slots that have a draining or stopping instance.
     pub(crate) fn terminating_slots(&self) -> HashSet<u32> {
         self.plan.placements.iter().filter(|placement| placement.wanted != Wanted::Run).map(|placement| placement.slot).collect()
     }
@@ -330,7 +335,8 @@ pub(crate) fn backoff_status(failures: &SlotFailures) -> Waiting {
     }
 }
 
-/// Is everything as it should be? Says no in doubt; then the whole of [`Draft::settle`] finds that nothing changes.
+/// Whether the job needs no change. This is a conservative fast path: after a wrong `false`, [`Draft::reconcile`] runs and
+/// changes nothing.
 fn is_steady(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
     let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == spec.count as usize;
     let target = effective_revision(spec, Some(plan));

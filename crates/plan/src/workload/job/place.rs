@@ -1,4 +1,4 @@
-//! Finding places for what a job needs.
+//! Places new instances for the slots of a job that need one.
 
 use super::{
     Cause, Draft, Groups, Job, Need, PlacementInputs, backoff_status, data_homes::homes, group::allowed_servers,
@@ -21,10 +21,10 @@ use api::{
 };
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// Instances named in one note before the rest is only counted.
+/// The maximum number of instances listed in one event. The rest are only counted.
 const MAX_LISTED_INSTANCES: usize = 12;
 
-/// Everything the placing of one job looks at and changes.
+/// The state that is read and changed while one job's instances are placed.
 struct Placer<'w, 'f> {
     view: &'w ClusterView<'f>,
     fleet: &'w mut Fleet<'f>,
@@ -32,32 +32,34 @@ struct Placer<'w, 'f> {
     request: Request<'w>,
     slot_counts: SlotCounts,
     search: Search,
-    /// The instances of the slots in need.
+    /// The existing instances of each slot that needs a new one.
     existing: HashMap<u32, Vec<ExistingInstance>>,
-    /// Instances were leaving already when this look began: their room is about to be free.
+    /// Whether instances were already terminating when this planning pass started. Their capacity will be free soon.
     capacity_pending: bool,
-    /// Slots that left a lost server.
+    /// The slots that were moved off a lost server in this pass.
     rescheduled: HashSet<u32>,
-    /// Placements that are gone at once, by position.
+    /// The positions in the plan of the placements to remove immediately.
     gone: HashSet<usize>,
     placed: Vec<(u32, usize, Cause)>,
-    /// Slots that count as under way already, for their old instances are leaving.
+    /// The slots that already count as being replaced, because their old instances are terminating.
     in_progress: HashSet<u32>,
-    /// Slots brought under way in this look, and those of them that were not just outdated.
+    /// The number of slots whose replacement started in this pass. `others_started` counts those that had a cause other than an
+    /// outdated revision.
     started: u32,
     others_started: Option<u32>,
 }
 
-/// An instance of a slot in need.
+/// An existing instance of a slot that needs a new one.
 #[derive(Clone, Copy)]
 struct ExistingInstance {
-    /// Where it stands in the plan.
+    /// The instance's position in the plan's placements.
     at: usize,
-    /// Where it runs.
+    /// The position of the instance's server in the fleet.
     server: usize,
 }
 
-/// Finds places. True when an upgrade failed for want of room, so that the draft has to be settled once more.
+/// Places an instance for each slot that needs one. Returns `true` if an upgrade failed for lack of capacity, in which case the
+/// draft must be reconciled again.
 pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &mut Fleet<'f>, groups: &mut Groups) -> bool {
     let mut needs = std::mem::take(&mut draft.needs);
     if needs.is_empty() {
@@ -94,7 +96,7 @@ pub(crate) fn place<'f>(draft: &mut Draft<'_>, view: &ClusterView<'f>, fleet: &m
     false
 }
 
-/// What a job asks of a server now.
+/// Returns the scheduling request for one instance of the job at revision `target`.
 pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, spec: &'r JobSpec, target: u32) -> Request<'r> {
     let template = template_of(spec, target).unwrap_or(&spec.template);
     Request {
@@ -113,7 +115,7 @@ pub(crate) fn scheduling_request<'r>(view: &ClusterView<'r>, groups: &Groups, sp
     }
 }
 
-/// Slots per server: of instances that shall run, and of those that will come back to their volumes.
+/// Counts the job's slots on each server. This includes instances that should run, and slots that will return to their volumes.
 pub(crate) fn count_slots(view: &ClusterView<'_>, Job { spec, plan }: Job<'_>) -> SlotCounts {
     let mut counts = SlotCounts::default();
     let mut seen = HashSet::new();
@@ -147,7 +149,7 @@ impl Placer<'_, '_> {
         SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts }
     }
 
-    /// Finds a place for one slot. Gives the reason when that fails an upgrade.
+    /// Tries to place one slot. Returns the failure message if a lack of capacity fails the upgrade.
     fn place_slot(&mut self, draft: &mut Draft<'_>, need: Need) -> Option<String> {
         if need.cause == Cause::Outdated && !self.may_replace_outdated(draft) {
             return None;
@@ -162,10 +164,10 @@ impl Placer<'_, '_> {
         avoid.extend(&taken);
         let homes = draft.homes(self.view, need.slot);
         if (!homes.is_empty() || !taken.is_empty()) && current.is_empty() && draft.terminating_slots().contains(&need.slot) {
-            // Its predecessor is being stopped, and has its volumes or its server's ports until then.
+            // The old instance is still stopping, and holds the slot's volumes or host ports until it is gone.
             return None;
         }
-        // Nor does it get a second instance beside the one that uses them.
+        // A slot with data never gets a second instance while the first one uses its volumes.
         let busy = !homes.is_empty() && !current.is_empty();
         let slot = Slot { current, avoid, homes };
         let view = SchedulingContext { fleet: self.fleet, request: &self.request, slot_counts: &self.slot_counts };
@@ -174,7 +176,7 @@ impl Placer<'_, '_> {
             Some(server) => self.add_instance(draft, need, server, &slot),
             None => match need.cause {
                 Cause::Outdated | Cause::Unhealthy => return self.handle_no_capacity(draft, &need, &slot),
-                // One that has to move and be upgraded as well holds up the upgrade.
+                // An instance that must be both moved and upgraded blocks the upgrade, so treat it as outdated.
                 Cause::Moved(_) if self.is_outdated(draft, need.slot) => return self.handle_no_capacity(draft, &need, &slot),
                 Cause::Moved(_) => {}
                 _ => draft.unplaced.push(need.slot),
@@ -183,7 +185,8 @@ impl Placer<'_, '_> {
         None
     }
 
-    /// Slots that have no instance come first. Once they answer, an upgrade goes on with those that do.
+    /// Whether another outdated instance may be replaced in this pass. Slots without an instance come first, and the upgrade
+    /// continues once they are ready.
     fn may_replace_outdated(&mut self, draft: &Draft<'_>) -> bool {
         let others = *self.others_started.get_or_insert(self.started);
         let running = draft.plan.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Running);
@@ -192,7 +195,7 @@ impl Placer<'_, '_> {
 
     fn add_instance(&mut self, draft: &mut Draft<'_>, need: Need, server: usize, slot: &Slot) {
         let reason = self.reason(server, slot, &need.cause);
-        // The filters leave no server without a free address.
+        // This should not fail, because the filters exclude servers without a free address.
         let Some((id, address)) = self.fleet.allocate(server, None) else { return draft.unplaced.push(need.slot) };
         let placement = Placement {
             id,
@@ -221,7 +224,7 @@ impl Placer<'_, '_> {
         self.placed.push((need.slot, server, need.cause));
     }
 
-    /// The rest of the group goes where its first instance went.
+    /// Anchors the job's group on the server of its first instance, so that the remaining instances are placed there too.
     fn anchor_group(&mut self, server: usize) {
         if self.request.rules.group.is_some() && self.request.anchor.is_none() {
             self.groups.record_placement(self.request.rules.group.as_ref(), server);
@@ -256,7 +259,8 @@ impl Placer<'_, '_> {
         }
     }
 
-    /// No second instance fits beside the old one. If one fits once the old one is gone, the old one goes first.
+    /// Handles a slot whose new instance does not fit while the old one runs. If it would fit without the old one, the old one is
+    /// stopped first.
     fn handle_no_capacity(&mut self, draft: &mut Draft<'_>, need: &Need, slot: &Slot) -> Option<String> {
         let outdated = need.cause != Cause::Unhealthy;
         if outdated && self.capacity_pending && slot.homes.is_empty() {
@@ -331,7 +335,8 @@ impl Placer<'_, '_> {
         }
     }
 
-    /// There is no room for the new revision at all. An upgrade that finds none in time has failed.
+    /// Handles a new revision that fits nowhere. Returns the upgrade's failure message once the deadline for finding capacity has
+    /// passed.
     fn wait_for_capacity(&mut self, draft: &mut Draft<'_>, slot: &Slot, need: &Need) -> Option<String> {
         let due = draft.capacity_deadline()?;
         if self.view.now < due {
@@ -362,14 +367,14 @@ impl Draft<'_> {
         }
     }
 
-    /// Until when an upgrade looks for room.
+    /// Returns the time until which a running upgrade waits for capacity.
     fn capacity_deadline(&self) -> Option<Timestamp> {
         let rollout = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running)?;
         Some(rollout.last_batch.after(self.spec.update.interval).after(self.spec.template.healthy_deadline))
     }
 }
 
-/// What a placement replaces, when it does.
+/// Describes why a placement replaces an earlier instance. Returns `None` for new slots and upgrades.
 fn describe_cause(cause: &Cause) -> Option<String> {
     match cause {
         Cause::New | Cause::Outdated => None,
@@ -380,7 +385,7 @@ fn describe_cause(cause: &Cause) -> Option<String> {
     }
 }
 
-/// `web/2 → s1, web/5 → s3: s2 lost`, a line per cause.
+/// Formats one event message per cause, such as `web/2 → s1, web/5 → s3: s2 lost`.
 fn notes(draft: &Draft<'_>, view: &ClusterView<'_>, placed: Vec<(u32, usize, Cause)>) -> Vec<String> {
     let mut causes: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
     let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
@@ -401,7 +406,8 @@ fn notes(draft: &Draft<'_>, view: &ClusterView<'_>, placed: Vec<(u32, usize, Cau
     causes.into_iter().map(line).collect()
 }
 
-/// Says of the slots without a place why. Called when all placing is done, so that the figures are those the plan leaves.
+/// Records why each unplaced slot fits on no server. Call it after all placement is done, so that the figures match the final
+/// plan.
 pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fleet: &Fleet<'_>, groups: &Groups) {
     let mut common = None;
     for slot in std::mem::take(&mut draft.unplaced) {
@@ -414,7 +420,7 @@ pub(crate) fn explain_waiting(draft: &mut Draft<'_>, view: &ClusterView<'_>, fle
     draft.plan.waiting.sort_by_key(|waiting| waiting.slot);
 }
 
-/// Why no server takes another instance of a job, in this slot; in none that has run, when it is 0.
+/// Explains why no server fits a new instance of this slot. Slot 0 stands for any slot that has no data yet.
 pub(crate) fn explain_unplaced(
     PlacementInputs { view, fleet, groups }: PlacementInputs<'_, '_>,
     job: Job<'_>,

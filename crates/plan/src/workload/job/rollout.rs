@@ -1,8 +1,8 @@
-//! Upgrades: begun, paced in batches, ended, and taken back when they fail.
+//! Rolling upgrades: starts them, paces their batches, finishes them, and rolls them back on failure.
 //!
-//! Many versions start well and break seconds later. So the first batch is watched for the whole monitor time while its
-//! predecessors go on beside it; only then do the others follow, each batch as soon as the one before is healthy, and in the end
-//! all of them are watched together. Whenever one that was healthy is not any more, the upgrade has failed.
+//! Many bad versions start well and break seconds later. The first batch is therefore monitored for the whole monitor time, while
+//! the old instances keep running next to it. Each further batch starts as soon as the previous one is healthy, and at the end
+//! all new instances are monitored together. The upgrade fails if an instance that was healthy becomes unhealthy.
 
 use super::{Cause, Draft, slot::UpgradePhase};
 use crate::{
@@ -17,12 +17,13 @@ use api::{
     spec::{JobSpec, PodTemplate},
 };
 
-/// Instances that an upgrade replaces at a time: as asked for, or a quarter of the job, at least one.
+/// Returns how many instances an upgrade replaces at a time: the configured number, or else a quarter of the job and at least
+/// one.
 fn batch_size(spec: &JobSpec) -> u32 {
     spec.update.batch_size(spec.count)
 }
 
-/// Is there no upgrade to begin, and none under way?
+/// Whether the job has no upgrade pending or in progress.
 pub(super) fn is_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
     match &plan.rollout {
         None => spec.revision == 1,
@@ -34,7 +35,7 @@ pub(super) fn is_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
 }
 
 impl Draft<'_> {
-    /// Begins an upgrade when a newer revision is asked for. One under way is given up for it.
+    /// Starts an upgrade if the spec has a newer revision. It supersedes any upgrade in progress.
     pub(super) fn start_rollout(&mut self, view: &ClusterView<'_>) {
         let to = self.spec.revision;
         if self.plan.rollout.as_ref().is_some_and(|rollout| rollout.to == to) {
@@ -60,14 +61,14 @@ impl Draft<'_> {
         });
     }
 
-    /// The revision that an upgrade which failed leaves behind.
+    /// Returns the revision that is being rolled back from, or was, after a failed upgrade.
     pub(super) fn abandoned_revision(&self) -> Option<u32> {
         let rollout = self.plan.rollout.as_ref()?;
         let given_up = matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
         (given_up && self.target != rollout.to).then_some(rollout.to)
     }
 
-    /// Looks at the new instances: one that failed, does not serve in time, or no longer serves, fails the upgrade.
+    /// Checks the new instances. The upgrade fails if one has exited, is not ready by its deadline, or is no longer healthy.
     pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
         let new = |placement: &&Placement| {
@@ -98,8 +99,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Every new instance is healthy, the youngest of which was placed then. Once all have been for the monitor time, the new
-    /// revision is proven.
+    /// Tracks the monitor time while all new instances are healthy, and marks the revision as proven when it has elapsed.
+    /// `youngest` is the time at which the newest instance was placed.
     fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
         let monitor = self.spec.update.monitor_time(&self.spec.template);
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
@@ -107,7 +108,7 @@ impl Draft<'_> {
             rollout.healthy_since = None;
             return;
         };
-        // Those that came later have begun the time anew.
+        // An instance that was placed after monitoring started restarts the monitor time.
         let since = rollout.healthy_since.filter(|since| *since > youngest).unwrap_or(now);
         rollout.healthy_since = Some(since);
         if since.after(monitor) <= now {
@@ -117,13 +118,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Is an upgrade under way, or taken back?
+    /// Whether an upgrade or a rollback is in progress.
     pub(super) fn is_upgrading(&self) -> bool {
         let busy = |rollout: &Rollout| matches!(rollout.state, RolloutState::Running | RolloutState::RollingBack);
         self.plan.rollout.as_ref().is_some_and(busy)
     }
 
-    /// How far the upgrade under way is, if there is one.
+    /// Returns the phase of the running upgrade.
     pub(super) fn upgrade_phase(&self) -> UpgradePhase {
         match &self.plan.rollout {
             Some(rollout) if rollout.state == RolloutState::Running && rollout.proven => UpgradePhase::LaterBatches,
@@ -132,7 +133,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Have all new instances been healthy for the monitor time, or are there none?
+    /// Whether all new instances have been healthy for the monitor time. Also true if there are no new instances.
     fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
         let monitor = self.spec.update.monitor_time(&self.spec.template);
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
@@ -143,7 +144,7 @@ impl Draft<'_> {
         self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running).map(|rollout| rollout.to)
     }
 
-    /// What went wrong with an instance: a sentence, then its last lines.
+    /// Describes an instance's failure in one sentence, followed by its last log lines.
     pub(super) fn describe_failure(
         &self,
         view: &ClusterView<'_>,
@@ -168,7 +169,7 @@ impl Draft<'_> {
         std::iter::once(sentence.as_str()).chain(lines).collect::<Vec<_>>().join("\n")
     }
 
-    /// The upgrade failed: the revision before is brought back.
+    /// Marks the upgrade as failed and starts the rollback to the previous revision.
     pub(super) fn fail_rollout(&mut self, message: String) {
         let Some(rollout) = &mut self.plan.rollout else { return };
         let sentence = message.lines().next().unwrap_or_default();
@@ -181,7 +182,7 @@ impl Draft<'_> {
         self.plan.failures.clear();
     }
 
-    /// Lets through as many replacements as the batch allows.
+    /// Limits the replacements of outdated instances to the number that the current batch allows.
     pub(super) fn pace_rollout(&mut self, view: &ClusterView<'_>) {
         self.slots.stopping_first = self.count_stopping_first();
         let under_way = self.slots.starting + self.slots.stopping_first + self.slots.monitored;
@@ -199,7 +200,7 @@ impl Draft<'_> {
         });
     }
 
-    /// Slots that have stopped their old instance before the new one can start.
+    /// Counts the slots that have stopped their old instance and cannot start the new one yet.
     fn count_stopping_first(&self) -> u32 {
         if self.plan.rollout.is_none() {
             return 0;
@@ -224,7 +225,7 @@ impl Draft<'_> {
         batch_size(self.spec)
     }
 
-    /// Ends the upgrade when nothing is left to do. Slots that no server has room for do not keep it.
+    /// Finishes the upgrade or rollback if nothing is left to do. Slots that fit on no server do not delay it.
     pub fn finish_rollout(&mut self, now: Timestamp) {
         let slots = &self.slots;
         let busy = slots.starting + slots.stopping_first + slots.outdated + slots.unhealthy + slots.paused + self.started;
@@ -245,18 +246,20 @@ impl Draft<'_> {
     }
 }
 
-/// How long a new instance may take to be healthy: the time that its image or its checks give it to start comes on top.
+/// Returns how long a new instance may take to become healthy: the template's deadline plus the start period of its image or
+/// checks.
 fn healthy_deadline(template: &PodTemplate) -> Span {
     Span(template.healthy_deadline.0.saturating_add(template.start_allowance().0))
 }
 
-/// Does an instance that was healthy fail now? One that somebody holds still does not, nor one whose server was restarted.
+/// Whether an instance that was healthy is now failing. A frozen instance, or one whose server was restarted, does not count as
+/// failing.
 fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
     let ended = |report: &InstanceReport| report.phase != Phase::Frozen && report.exit_code.is_some();
     view.observe(placement) == ObservedState::Unhealthy || view.report(placement).is_some_and(ended)
 }
 
-/// What an agent says about an instance that does not serve.
+/// Returns the agent's message or the exit code for an instance that is not ready.
 fn failure_message(report: &InstanceReport) -> Option<String> {
     let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
     report.message.clone().or_else(|| exit.map(|code| format!("its program ended with exit code {code}")))

@@ -1,4 +1,4 @@
-//! One slot: which of its instances stay, and whether it needs another.
+//! Evaluates each slot of a job: which of its instances are kept, and whether it needs a new one.
 
 use super::{Cause, Draft, Groups, Need};
 use crate::{
@@ -13,68 +13,68 @@ use api::{
 };
 use std::collections::HashSet;
 
-/// An instance that shall run, on a server that is not lost.
+/// An instance that should be running, on a server that is not lost.
 pub(super) struct LiveInstance {
-    /// Where in the plan.
+    /// The instance's position in the plan's placements.
     pub at: usize,
     pub observed: ObservedState,
-    /// Runs the revision it should.
+    /// Whether the instance runs the target revision.
     pub current: bool,
-    /// Has to leave its server.
+    /// Whether the instance has to leave its server.
     pub must_move: bool,
 }
 
-/// How an upgrade bears on a slot.
+/// The phase of a job's upgrade, as far as it affects a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpgradePhase {
-    /// There is none under way.
+    /// No upgrade is in progress.
     None,
-    /// Its first batch is being watched: old instances stay beside new ones that are healthy.
+    /// The first batch is being monitored. Old instances keep running next to healthy new ones.
     FirstBatch,
-    /// Its first batch has proved itself.
+    /// The first batch has passed monitoring, and the remaining instances are being replaced.
     LaterBatches,
 }
 
-/// How a slot stands.
+/// The state of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlotState {
-    /// As it should.
+    /// The slot has a ready instance of the target revision.
     Ready,
-    /// Its new instance serves, and the old one stays until that has been watched for long enough.
+    /// The new instance is ready, and the old one is kept until the monitor time has elapsed.
     Monitored,
-    /// Its instance is on its way.
+    /// The slot's instance is starting.
     Starting,
-    /// It has no instance.
+    /// The slot has no instance.
     Missing,
-    /// Its instance runs, but its checks fail.
+    /// The slot's instance is running, but its health checks fail.
     Unhealthy,
-    /// Its instance has to leave its server.
+    /// The slot's instance has to leave its server.
     MustMove,
-    /// Its instance runs another revision.
+    /// The slot's instance runs a revision other than the target.
     Outdated,
 }
 
-/// How a job's slots stand together.
+/// The number of a job's slots in each state.
 #[derive(Default)]
 pub(super) struct SlotSummary {
-    /// Slots as they should be.
+    /// The number of slots that are ready or completed.
     pub serving: u32,
-    /// Slots whose instance is on its way.
+    /// The number of slots whose instance is starting.
     pub starting: u32,
-    /// Slots whose new instance is being watched beside the old one.
+    /// The number of slots whose new instance is being monitored next to the old one.
     pub monitored: u32,
-    /// Slots that stopped their old instance before there is room for the new one.
+    /// The number of slots that are stopping their old instance before the new one can be placed.
     pub stopping_first: u32,
-    /// Slots that wait for the pause after a failure.
+    /// The number of slots that are waiting for a failure backoff or a start-order dependency.
     pub paused: u32,
-    /// Instances that stay for now but run another revision.
+    /// The number of instances that are kept for now but do not run the target revision.
     pub outdated: u32,
-    /// Slots that do not answer but should.
+    /// The number of slots whose instance fails its health checks.
     pub unhealthy: u32,
 }
 
-/// Judges one slot by its instances, oldest first. Gives those that stay, the one it is judged by first; the others are
-/// no longer wanted.
+/// Evaluates one slot from its instances, which are ordered oldest first. Returns the slot's state and the instances to keep,
+/// starting with the one that determined the state. All others should be retired.
 pub(super) fn evaluate(live: &[LiveInstance], upgrade: UpgradePhase) -> (SlotState, Vec<&LiveInstance>) {
     let newest = |fits: &dyn Fn(&LiveInstance) -> bool| live.iter().rev().find(|one| fits(one));
     if let Some(good) = newest(&|one| one.current && !one.must_move && one.observed == ObservedState::Serving) {
@@ -84,7 +84,7 @@ pub(super) fn evaluate(live: &[LiveInstance], upgrade: UpgradePhase) -> (SlotSta
             None => (SlotState::Ready, vec![good]),
         };
     }
-    // In an upgrade, a new one has until its deadline to become healthy.
+    // During an upgrade, a new instance has until its deadline to become healthy.
     let patient = upgrade != UpgradePhase::None;
     let on_its_way = |one: &LiveInstance| match one.observed {
         ObservedState::Pending | ObservedState::Absent => true,
@@ -107,17 +107,17 @@ pub(super) fn evaluate(live: &[LiveInstance], upgrade: UpgradePhase) -> (SlotSta
     (verdict, vec![cover])
 }
 
-/// The slots of a job while they are judged.
+/// The state that is accumulated while a job's slots are evaluated.
 struct Evaluation<'a, 'f> {
     view: &'a ClusterView<'f>,
     groups: &'a Groups,
     slots: SlotSummary,
-    /// Instances that stay, by position.
+    /// The positions in the plan of the instances to keep.
     retained: HashSet<usize>,
 }
 
 impl Draft<'_> {
-    /// Judges every slot: retires what is not needed, and notes what is.
+    /// Evaluates every slot. Retires the instances that are not needed, and records the slots that need a new one.
     pub(super) fn evaluate_slots(&mut self, view: &ClusterView<'_>, groups: &Groups) -> SlotSummary {
         let mut order: Vec<usize> = (0..self.plan.placements.len()).collect();
         order.retain(|at| self.plan.placements[*at].wanted == Wanted::Run);
@@ -162,13 +162,14 @@ impl Draft<'_> {
             },
         };
         if matches!(cause, Cause::Lost(_)) {
-            // Until there is another place, it stays planned where it may come back.
+            // Keep the placement on the lost server until a replacement is placed, because the server may come back.
             retained.extend(lost.last());
         }
         self.needs.push(Need { slot, cause });
     }
 
-    /// Does an instance stay whose slot has done its work? For its logs, where it did it.
+    /// Whether to keep an instance of a completed slot. It is kept for its logs, unless it is outdated or has to leave its
+    /// server.
     fn should_keep_completed(&self, view: &ClusterView<'_>, groups: &Groups, at: usize) -> bool {
         let one = &self.plan.placements[at];
         let there = matches!(view.observe(one), ObservedState::Completed | ObservedState::Lost);
@@ -197,7 +198,8 @@ impl Draft<'_> {
     }
 }
 
-/// Why an instance has to leave its server, if it has to. Nothing is decided about servers that are silent.
+/// Returns why an instance has to leave its server, or `None` if it may stay. Always returns `None` for a server that is not
+/// alive.
 pub(crate) fn eviction_reason(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, placement: &Placement) -> Option<String> {
     let at = view.index(&placement.server)?;
     let server = &view.servers[at];

@@ -14,19 +14,19 @@ use api::{
 };
 use std::collections::HashMap;
 
-/// What keeps a new instance from running beside the old one.
+/// The reason why a new instance cannot run at the same time as the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conflict {
-    /// Both would use the same volumes.
+    /// Both instances would use the same volumes.
     Data,
-    /// Both would listen on the same ports of their server.
+    /// Both instances would listen on the same ports of their server.
     HostPorts,
-    /// No server has room for both.
+    /// No server has capacity for a second instance.
     Capacity,
 }
 
 impl Conflict {
-    /// The conflict of a slot for which no second place was found.
+    /// Determines the conflict for a slot whose second instance could not be placed.
     pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
         match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
             (false, _) => Self::Data,
@@ -35,7 +35,7 @@ impl Conflict {
         }
     }
 
-    /// The reason as events give it.
+    /// Returns the conflict's description for event messages.
     pub const fn reason(self) -> &'static str {
         match self {
             Self::Data => "its volumes have one user at a time",
@@ -46,7 +46,7 @@ impl Conflict {
 }
 
 impl Draft<'_> {
-    /// Whether an upgrade or rollback is starting instances in their servers' own networks.
+    /// Whether an upgrade or rollback is starting instances that use host networking.
     fn replaces_on_host_network(&self) -> bool {
         self.is_upgrading() && template_of(self.spec, self.target).is_some_and(|template| template.network == NetworkMode::Host)
     }
@@ -59,13 +59,14 @@ impl Draft<'_> {
         self.plan.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
     }
 
-    /// Whether an instance with data drains before it stops. One that gets no requests has nothing to finish. For a job's only instance,
-    /// such as a database with pooled connections, draining lengthens the outage, so it drains only behind a frontend.
+    /// Whether an instance with data is drained before it stops. An instance that receives no requests has nothing to drain.
+    /// Draining a job's only instance, such as a database with pooled connections, lengthens the outage, so it is drained only
+    /// behind a load balancer or web server.
     pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
         is_routable(view, placement) && (self.spec.count > 1 || has_frontend(view.state, self.spec, &self.plan))
     }
 
-    /// Whether a batch waits for all other replacements, also in a rollback.
+    /// Whether the job is replaced one server at a time. Each batch then waits for all other replacements, even in a rollback.
     pub(super) fn replaces_per_server(&self) -> bool {
         self.spec.update.parallel.is_none() && !self.plan.homes.is_empty()
     }

@@ -1,7 +1,7 @@
-//! Renders a container as an OCI runtime configuration. Pure.
+//! Renders the OCI runtime configuration of a container. This module does no I/O.
 //!
-//! <https://github.com/opencontainers/runtime-spec/blob/main/config.md>. Two things that a configuration can hold are done
-//! by us at the last step before the program (`launch.rs`): the system call filter and the terminal.
+//! See <https://github.com/opencontainers/runtime-spec/blob/main/config.md>. The seccomp filter and the terminal are not in the
+//! configuration, because Roost sets them up itself just before `execve` (`launch.rs`).
 
 use crate::{
     cgroup::CgroupLayout,
@@ -13,21 +13,22 @@ use driver::runtime::{ContainerRun, MountRun};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Where `PATH` points when the image says nothing (docker's default).
+/// The `PATH` for an image that does not set one (Docker's default).
 pub const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Open files a program may have when it asks for them, unless our own limit is lower: what docker's packages set.
+/// The hard limit on open files, unless the runtime's own is lower. Docker's packages set the same value.
 const NOFILE_HARD: u64 = 1 << 20;
-/// As many as it may have without asking, as services of systemd and containers of Docker since version 29. Some programs close every number
-/// that there may be whenever they start another program, and `select` breaks with greater numbers. Who needs more asks for it.
+/// The soft limit on open files, as for systemd services and for Docker since version 29. It is low because some programs close
+/// every possible descriptor when they spawn a process, and because `select` breaks with higher numbers. A program that needs
+/// more raises the limit itself.
 const NOFILE_SOFT: u64 = 1024;
 
-/// Size of `/dev/shm`, as in docker.
+/// The default size of `/dev/shm`, as in Docker.
 const DEFAULT_SHM_BYTES: u64 = 64 << 20;
-/// Of file systems in memory that are asked for, unless their own options say otherwise. Docker's.
+/// The default options of a requested tmpfs mount, as in Docker. The mount's own options override them.
 const TMPFS_OPTIONS: [&str; 3] = ["nosuid", "nodev", "noexec"];
 
-/// Hidden from containers: moby, `oci/defaults.go`.
+/// The paths that are hidden from containers (moby, `oci/defaults.go`).
 const MASKED: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
@@ -43,44 +44,42 @@ const MASKED: [&str; 12] = [
     "/sys/firmware",
 ];
 
-/// Shown read-only: moby, `oci/defaults.go`, and the directory that holds the cgroup mounts.
+/// The paths that are read-only in containers: those of moby's `oci/defaults.go`, and the directory of the cgroup mounts.
 const READ_ONLY: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", "/sys/fs/cgroup"];
 
-/// All that the configuration of one container depends on.
+/// The inputs for rendering the OCI configuration of one container.
 pub struct RenderInput<'a> {
-    /// What its programs are held to.
+    /// The security restrictions on the container's processes.
     pub confinement: Confinement,
-    /// Capabilities that we hold ourselves.
+    /// The runtime's own capability mask.
     pub own_capabilities: u64,
-    /// Namespaces of the server that it is in.
+    /// The host namespaces that the container shares.
     pub shared: HostNamespaces,
-    /// Host name inside.
+    /// The host name in the container.
     pub hostname: &'a str,
-    /// The container.
     pub container: &'a ContainerRun,
-    /// Root file system, mounted.
+    /// The mount point of the root file system.
     pub root: &'a Path,
-    /// Process whose IPC and UTS namespaces are shared: the first container of the pod.
+    /// The pid of a running container of the pod, whose IPC, UTS and user namespaces this one joins.
     pub leader: Option<i32>,
     /// Generated files for `/etc`, as source and target.
     pub etc: &'a [(PathBuf, &'static str)],
-    /// Mounts, with their real sources.
+    /// The bind mounts, with their final source paths.
     pub mounts: &'a [MountRun],
-    /// As looked up in the container.
+    /// The program's user, resolved from the container's `/etc/passwd` and `/etc/group`.
     pub user: &'a User,
-    /// Devices of the server.
+    /// The host devices to expose.
     pub devices: &'a [Node],
-    /// Its cgroup, as a path from the root of each hierarchy.
+    /// The container's cgroup path, relative to the root of each hierarchy.
     pub cgroup: &'a str,
-    /// Cgroups of this server.
     pub layout: &'a CgroupLayout,
-    /// Our own hard limit of open files, which we cannot exceed.
+    /// The runtime's own hard limit on open files, which the container cannot exceed.
     pub files_hard: u64,
-    /// Our own adjustment for the kernel's choice of victim when memory runs out.
+    /// The runtime's own `oom_score_adj`.
     pub oom_score: i32,
 }
 
-/// The configuration.
+/// Renders the contents of `config.json`.
 pub fn render(input: &RenderInput<'_>) -> Value {
     let mut config = json!({
         "ociVersion": "1.0.2",
@@ -95,14 +94,15 @@ pub fn render(input: &RenderInput<'_>) -> Value {
     config
 }
 
-/// A container's variables with those of one command, which win. What is given is given, `HOME` as well, whoever the user is.
+/// Merges the variables `overrides` into the container's environment. The container's other variables are kept even if the
+/// command runs as a different user, including `HOME`.
 pub fn merge_env(env: &[String], overrides: &[String]) -> Vec<String> {
     let key = |entry: &String| entry.split('=').next().unwrap_or_default().to_owned();
     let kept = env.iter().filter(|entry| !overrides.iter().any(|one| key(one) == key(entry)));
     kept.chain(overrides).cloned().collect()
 }
 
-/// The container's environment with what every program may rely on.
+/// Returns the environment with defaults added for `PATH`, `HOME`, `HOSTNAME` and, with a terminal, `TERM`.
 pub fn environment(env: &[String], user: &User, hostname: &str, terminal: bool) -> Vec<String> {
     let mut all = env.to_vec();
     let mut default = |key: &str, entry: String| {
@@ -121,7 +121,7 @@ pub fn environment(env: &[String], user: &User, hostname: &str, terminal: bool) 
 
 fn process(input: &RenderInput<'_>) -> Value {
     let confinement = input.confinement;
-    // Where the filter comes first, we become the user ourselves (`launch.rs`), and are root until then.
+    // If the seccomp filter must be installed early, the process starts as root and `launch.rs` switches the user.
     let root = User { uid: 0, gid: 0, groups: Vec::new(), home: String::new() };
     let (user, held) =
         if confinement.needs_early_filter() { (&root, input.own_capabilities) } else { (input.user, confinement.capabilities) };
@@ -151,7 +151,7 @@ fn mount(target: &str, kind: &str, source: &str, options: &[&str]) -> Value {
     json!({ "destination": target, "type": kind, "source": source, "options": options })
 }
 
-/// A bind mount with all that is mounted below. Devices and set-user-id programs on it have no effect.
+/// Returns a recursive bind mount on which device nodes and set-user-ID bits have no effect.
 fn bind(source: &Path, target: &str, read_only: bool) -> Value {
     let mode = if read_only { "rro" } else { "rw" };
     let options = ["rbind", "rprivate", "rnosuid", "rnodev", mode];
@@ -175,7 +175,7 @@ fn mounts(input: &RenderInput<'_>) -> Vec<Value> {
         sysfs_mount(container.user_namespace, access),
         mount("/sys/fs/cgroup", "tmpfs", "tmpfs", &["nosuid", "noexec", "nodev", "mode=755", "size=64k"]),
     ];
-    // Whose names for cgroups are the server's finds all of them by these.
+    // A container in the host's cgroup namespace sees host paths, so it gets the whole hierarchies.
     for (source, target) in input.layout.container_mounts(if input.shared.cgroups { "" } else { input.cgroup }) {
         let options = ["bind", access, "nosuid", "noexec", "nodev"];
         all.push(json!({ "destination": target, "type": "bind", "source": source, "options": options }));
@@ -184,7 +184,7 @@ fn mounts(input: &RenderInput<'_>) -> Vec<Value> {
     let mut own: Vec<Value> = container.tuning.tmpfs.iter().map(|(target, options)| tmpfs(target, options)).collect();
     own.extend(input.mounts.iter().map(|m| bind(&m.source, &m.target, m.read_only)));
     if !container.tuning.tmpfs.is_empty() {
-        // What is mounted inside another has to come after it.
+        // A nested mount must come after its parent.
         own.sort_by_cached_key(|mount| {
             base::rooted_dir::relative(mount["destination"].as_str().unwrap_or_default()).components().count()
         });
@@ -199,7 +199,7 @@ fn tmpfs(target: &str, options: &str) -> Value {
     mount(target, "tmpfs", "tmpfs", &all)
 }
 
-/// In a user namespace no device can be made, only shown.
+/// Whether the device node is created with `mknod`. In a user namespace it can only be bind-mounted.
 fn uses_mknod(input: &RenderInput<'_>, node: &Node) -> bool {
     node.is_in_dev() && !input.container.user_namespace
 }
@@ -208,7 +208,8 @@ fn device_as_mount(node: &Node) -> Value {
     json!({ "destination": node.target, "type": "bind", "source": node.source, "options": ["bind", "rprivate", "nosuid", "noexec"] })
 }
 
-/// `/sys`. In a user namespace that does not own the network namespace a new one may not be mounted: show ours.
+/// Returns the mount for `/sys`. A user namespace that does not own the network namespace may not mount a new sysfs, so the
+/// host's is bind-mounted.
 fn sysfs_mount(user_namespace: bool, access: &str) -> Value {
     if user_namespace {
         mount("/sys", "bind", "/sys", &["rbind", "rprivate", "nosuid", "noexec", "nodev", access])
@@ -221,7 +222,7 @@ fn linux(input: &RenderInput<'_>) -> Value {
     let rights = &input.container.rights;
     let (masked, read_only): (&[&str], &[&str]) = match (rights.privileged, rights.unmasked) {
         (true, _) => (&[], &[]),
-        // Its limits stay what they are.
+        // The cgroup mounts stay read-only, so that the container cannot change its limits.
         (false, true) => (&[], &READ_ONLY[READ_ONLY.len() - 1..]),
         (false, false) => (&MASKED, &READ_ONLY),
     };
@@ -247,13 +248,14 @@ fn linux(input: &RenderInput<'_>) -> Value {
     linux
 }
 
-/// Not the network: the maker is in it already, since from inside a new user namespace it could not be entered.
+/// Returns the container's namespaces. The network namespace is omitted: the creating process has already joined it, because that
+/// is not possible from a new user namespace.
 fn namespaces(input: &RenderInput<'_>) -> Vec<Value> {
     let shared = |kind: &str, file: &str| match input.leader {
         Some(pid) => json!({ "type": kind, "path": format!("/proc/{pid}/ns/{file}") }),
         None => json!({ "type": kind }),
     };
-    // What is not named is the maker's, and so the server's.
+    // A namespace that is not listed is inherited from the creating process, so it is the host's.
     let apart = [
         (!input.shared.pid, json!({ "type": "pid" })),
         (true, json!({ "type": "mount" })),
@@ -273,7 +275,8 @@ fn device_as_file(node: &Node) -> Value {
     json!({ "path": node.target, "type": node.kind, "major": major, "minor": minor, "fileMode": node.mode, "uid": uid, "gid": gid })
 }
 
-/// Devices only: all other limits are written by us ([`crate::limits`]), as they are when they change; and on v1 devices as well.
+/// Returns the `resources` object, which holds only device rules. Roost writes all other limits itself ([`crate::limits`]), as it
+/// does when they are updated. On v1 it also writes the device rules itself.
 fn resources(input: &RenderInput<'_>) -> Value {
     let mut devices = vec![json!({ "allow": false, "access": "rwm" })];
     devices.extend(devices::cgroup_rules(&input.container.rights, input.devices).iter().map(|rule| {
@@ -285,7 +288,7 @@ fn resources(input: &RenderInput<'_>) -> Value {
     json!({ "devices": devices })
 }
 
-/// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a pod, by the name of the file.
+/// Returns the name and contents of a pod's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
 pub fn etc_files(pod: &driver::runtime::PodRun) -> [(&'static str, String); 3] {
     [
         ("hosts", format!("{LOCALHOST}{}", host_entries(pod))),
@@ -294,10 +297,10 @@ pub fn etc_files(pod: &driver::runtime::PodRun) -> [(&'static str, String); 3] {
     ]
 }
 
-/// What every `/etc/hosts` begins with.
+/// The localhost entries at the top of every `/etc/hosts`.
 pub const LOCALHOST: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
-/// The lines of `/etc/hosts` about the pod itself, and those that were asked for.
+/// Returns the `/etc/hosts` lines for the pod's own name and for its extra hosts.
 pub fn host_entries(pod: &driver::runtime::PodRun) -> String {
     let (address, hostname) = (pod.address, &pod.hostname);
     let short = hostname.split('.').next().unwrap_or(hostname);

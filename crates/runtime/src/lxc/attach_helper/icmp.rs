@@ -60,7 +60,7 @@ fn serve(listener: &OwnedFd, init: i32) {
     let joined = sys::join_network(Path::new(&network)).ok().and_then(|()| inode("/proc/thread-self/ns/net"));
     let mut remaining = SOCKETS_MAX;
     while has_request(listener) {
-        // SAFETY: the structure holds only numbers, and the kernel wants it zeroed.
+        // SAFETY: the structure holds only integers, and the kernel requires it to be zeroed.
         let mut request: libc::seccomp_notif = unsafe { std::mem::zeroed() };
         // The caller may have been killed meanwhile.
         if !ioctl(listener, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut request) {

@@ -1,4 +1,5 @@
-//! The helper's side of commands in system containers: runs `lxc-attach` and finds the command that it has brought inside.
+//! The exec helper's side of `exec` in system containers: runs `lxc-attach` and finds the process that it starts in the
+//! container.
 
 mod icmp;
 
@@ -30,13 +31,13 @@ use std::{
     time::Duration,
 };
 
-/// How often `lxc-attach` is looked at until its command is there, and how many times at most.
+/// The interval and maximum number of polls while waiting for `lxc-attach` to start the command.
 const POLL: (Duration, u32) = (Duration::from_millis(1), 20_000);
 
-/// Variable with a number of its own for each command.
+/// The environment variable that holds a unique id for each command.
 const INVOCATION_ID_VAR: &str = "INVOCATION_ID";
 
-/// Starts `lxc-attach` with these streams, or a terminal, and waits until it has brought the command inside. A command that does
+/// Starts `lxc-attach` with these streams or a terminal, and waits until the command runs in the container. A command that does
 /// not run as root also gets a [`Broker`], which the caller keeps until it is done with the command.
 pub fn start(
     attach: &Attach,
@@ -48,7 +49,8 @@ pub fn start(
     let mut command = program.command();
     command.args(&attach.arguments).current_dir("/").env_clear();
     command.envs(attach.env.iter().filter_map(|entry| entry.split_once('=')));
-    // As systemd marks each start of a service (systemd.exec(5)): by this it is known what has left its parent before we see it.
+    // The id identifies descendants that are reparented before we see them. systemd marks each start of a service in the same way
+    // (systemd.exec(5)).
     let mark: String = base::env::random_bytes::<16>().iter().map(|byte| format!("{byte:02x}")).collect();
     command.env(INVOCATION_ID_VAR, &mark);
     let mut streams = streams.into_iter().map(Stdio::from);
@@ -59,7 +61,7 @@ pub fn start(
     let spawned =
         if attach.uid == 0 { command.spawn().map(|child| (child, None)) } else { icmp::spawn(&mut command, attach.first) };
     let (child, broker) = spawned.map_err(|e| Error::io("run", &attach.program, e))?;
-    // What it holds of the command's streams.
+    // Close our copies of the command's streams.
     drop(command);
     let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no number"))?;
     let main_pidfd = find_command(child)
@@ -69,13 +71,13 @@ pub fn start(
     Ok(((monitor::Command { child, signal_target, end: monitor::ExitSource::Child(end) }, ours), broker))
 }
 
-/// The command has the limits of the system's first process, if it was given any of its own.
+/// Makes the command inherit the rlimits of the container's init, if the container has custom ulimits.
 fn inherit_rlimits(command: &mut Command, attach: &Attach) {
     if attach.tuning.ulimits.is_empty() {
         return;
     }
     let limits = Rlimits::from_process(attach.first, &attach.tuning);
-    // SAFETY: a few system calls between fork and exec.
+    // SAFETY: the closure only makes system calls between fork and exec.
     unsafe {
         command.pre_exec(move || {
             limits.apply();
@@ -84,10 +86,10 @@ fn inherit_rlimits(command: &mut Command, attach: &Attach) {
     }
 }
 
-/// The command that `lxc-attach` runs in the container; none when that has ended already.
+/// Waits for the process that `lxc-attach` starts in the container and returns its pid. Returns `None` if it has already exited.
 fn find_command(child: i32) -> Option<i32> {
     for _ in 0..POLL.1 {
-        // Until it is the command, LXC moves it from one cgroup to another.
+        // Wait until it has executed the command. Before that, LXC is still moving it between cgroups.
         if let Some(main) = procfs::nested_children(child).into_iter().find(|main| !same_program(child, *main)) {
             return Some(main);
         }
@@ -100,10 +102,10 @@ fn find_command(child: i32) -> Option<i32> {
     None
 }
 
-/// Gives the command a terminal; we keep the controlling end.
+/// Connects the command to a new pty and returns the master.
 fn with_terminal(command: &mut Command, columns: u16, rows: u16) -> Result<OwnedFd> {
     let pair = openpty(None, None).map_err(|e| Error::call("open a terminal", e))?;
-    // Held by anybody else, it would never hang up.
+    // If another process inherited the master, the terminal would never hang up.
     fcntl(&pair.master, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(|e| Error::call("keep the terminal", e))?;
     launch::resize(pair.master.as_raw_fd(), columns, rows)?;
     let copy = || pair.slave.try_clone().map_err(|e| Error::call("open a terminal", e));

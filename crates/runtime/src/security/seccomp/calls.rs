@@ -1,28 +1,25 @@
-//! Which system calls a container may make: by name, with the numbers of each kind of machine.
+//! The lists of allowed and denied system calls, by name, with their numbers for each architecture.
 
-/// The system calls of one kind of machine that the filter knows.
+/// The system call numbers that the filter uses on one architecture.
 pub struct Calls {
-    /// `AUDIT_ARCH_*` (linux/audit.h).
+    /// The architecture's `AUDIT_ARCH_*` value (linux/audit.h).
     pub arch: u32,
-    /// Allowed whatever their arguments.
+    /// The calls that are allowed with any arguments.
     pub allowed: [&'static [u32]; 2],
-    /// Refused. What is neither allowed nor refused is not known, and does not exist in a container.
+    /// The calls that fail with `EPERM`. Calls that are in no list fail with `ENOSYS`.
     pub denied: [&'static [u32]; 2],
-    /// Allowed to who holds a capability, by its number: what it is there for could not be done otherwise.
+    /// The calls that each capability allows, by capability number. The capability would be useless without them.
     pub by_capability: &'static [(u32, &'static [u32])],
-    /// Those that make nodes in file systems, with the index of the argument that says of which kind.
+    /// The `mknod` calls, each with the index of its mode argument.
     pub nodes: &'static [(u32, u32)],
-    /// `clone`, whose first argument is its flags.
+    /// The number of `clone`, whose first argument is its flags.
     pub clone: u32,
-    /// `clone3`.
     pub clone3: u32,
-    /// `personality`.
     pub personality: u32,
-    /// `socket`.
     pub socket: u32,
 }
 
-/// A name that a machine does not have is an error of the compiler.
+/// Expands to the number of a system call. A name that the architecture lacks is a compile error.
 macro_rules! number {
     ($machine:ident $call:ident) => {
         syscalls::$machine::Sysno::$call.id().cast_unsigned()
@@ -33,7 +30,7 @@ macro_rules! numbers {
     ($machine:ident: $($call:ident)*) => { &[$(number!($machine $call)),*] };
 }
 
-/// Allowed on every machine.
+/// The calls that are allowed on every architecture.
 #[rustfmt::skip]
 macro_rules! allowed {
     ($machine:ident) => { numbers!($machine:
@@ -63,7 +60,7 @@ macro_rules! allowed {
     ) };
 }
 
-/// Refused on every machine.
+/// The calls that are denied on every architecture.
 #[rustfmt::skip]
 macro_rules! denied {
     ($machine:ident) => { numbers!($machine:
@@ -76,25 +73,25 @@ macro_rules! denied {
     ) };
 }
 
-/// Calls that a capability is there for, on every machine (moby's default profile).
+/// The calls that each capability allows on every architecture (moby's default profile).
 macro_rules! by_capability {
     ($machine:ident; $($number:literal: [$($call:ident)*]),* $(,)?) => { &[$(($number, numbers!($machine: $($call)*))),*] };
     ($machine:ident $($more:tt)*) => { by_capability!($machine;
-        // DAC_READ_SEARCH, SYS_MODULE, SYS_PTRACE, SYS_PACCT
+        // Capabilities DAC_READ_SEARCH, SYS_MODULE, SYS_PTRACE and SYS_PACCT.
         2: [open_by_handle_at], 16: [delete_module finit_module init_module], 19: [kcmp pidfd_getfd process_madvise], 20: [acct],
-        // SYS_ADMIN
+        // Capability SYS_ADMIN.
         21: [bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie lsm_get_self_attr lsm_list_modules
             lsm_set_self_attr mount mount_setattr move_mount open_tree open_tree_attr perf_event_open pivot_root quotactl quotactl_fd
             setdomainname sethostname setns syslog umount2 unshare],
-        // SYS_BOOT, SYS_NICE, SYS_TIME
+        // Capabilities SYS_BOOT, SYS_NICE and SYS_TIME.
         22: [reboot], 23: [get_mempolicy mbind set_mempolicy set_mempolicy_home_node], 25: [clock_settime settimeofday],
-        // SYS_TTY_CONFIG, SYSLOG, PERFMON, BPF
+        // Capabilities SYS_TTY_CONFIG, SYSLOG, PERFMON and BPF.
         26: [vhangup], 34: [syslog], 38: [perf_event_open], 39: [bpf],
         $($more)*
     ) };
 }
 
-/// Intel's and AMD's, which have older forms of many calls as well.
+/// The system calls of x86-64, which also has legacy forms of many calls.
 #[cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "tests look at every machine's"))]
 #[rustfmt::skip]
 pub const X86_64: Calls = Calls {
@@ -113,7 +110,7 @@ pub const X86_64: Calls = Calls {
     socket: number!(x86_64 socket),
 };
 
-/// ARM's with 64 bits.
+/// The system calls of 64-bit ARM.
 #[cfg_attr(not(target_arch = "aarch64"), allow(dead_code, reason = "tests look at every machine's"))]
 pub const AARCH64: Calls = Calls {
     arch: 0xC000_00B7,
@@ -127,7 +124,7 @@ pub const AARCH64: Calls = Calls {
     socket: number!(aarch64 socket),
 };
 
-/// Those of this build.
+/// The system calls of the architecture that this binary is built for.
 #[cfg(target_arch = "x86_64")]
 pub const NATIVE: &Calls = &X86_64;
 #[cfg(target_arch = "aarch64")]

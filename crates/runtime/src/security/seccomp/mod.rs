@@ -1,8 +1,9 @@
-//! The default system call filter: an allow list, compiled here to the kernel's filter language.
+//! The default seccomp filter: an allow list of system calls, compiled to classic BPF.
 //!
-//! The list follows docker's default profile: modules, mounts, clocks, keys, kernel images, tracing of the kernel and new namespaces stay
-//! outside, but for who holds the capability that they need. `tests/published.rs` compares the two, call by call. We compile it ourselves
-//! because it is a page of code, runs in microseconds, serves the container's first program and every `exec` alike, and needs no C library.
+//! The list follows Docker's default profile. Calls for kernel modules, mounts, clocks, keyrings, kexec, kernel tracing and new
+//! namespaces are denied, unless the container has the capability that they need. `tests/published.rs` compares the two, call by
+//! call. Roost compiles the filter itself because that is a page of code, runs in microseconds, works for both the first process
+//! and `exec`, and needs no C library.
 
 mod calls;
 
@@ -13,7 +14,7 @@ use std::{
     os::fd::{FromRawFd as _, OwnedFd},
 };
 
-/// System calls with this bit are of the x32 kind (asm/unistd.h): unused, and a way around lists of numbers.
+/// The bit that marks x32 system calls (asm/unistd.h). That ABI is unused, and would bypass lists of call numbers.
 const X32_BIT: u32 = 0x4000_0000;
 
 /// Offsets in `struct seccomp_data` (linux/seccomp.h).
@@ -21,7 +22,7 @@ const NR_OFFSET: u32 = 0;
 const ARCH_OFFSET: u32 = 4;
 const ARGS_OFFSET: u32 = 16;
 
-/// Operations of the classic filter language (linux/bpf_common.h).
+/// Classic BPF opcodes (linux/bpf_common.h).
 const LOAD: u16 = 0x20;
 const EQUAL: u16 = 0x15;
 const AT_LEAST: u16 = 0x35;
@@ -32,11 +33,11 @@ const RETURN: u16 = 0x06;
 
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
 const DENY: u32 = libc::SECCOMP_RET_ERRNO | libc::EPERM as u32;
-/// What a kernel says that does not have the call: programs then fall back to something older.
+/// Fails with `ENOSYS`, as on a kernel without the call, so that programs fall back to an older one.
 const UNKNOWN: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 
-/// Flags of `clone(2)` and `unshare(2)` that make namespaces (linux/sched.h). `CLONE_NEWTIME` is absent: in `clone` its
-/// bit means something else.
+/// The flags of `clone(2)` and `unshare(2)` that create namespaces (linux/sched.h). `CLONE_NEWTIME` is omitted, because its bit
+/// has another meaning in `clone`.
 const NAMESPACES: u32 = 0x7E02_0000;
 
 /// One instruction: operation, jump if true, jump if false, operand.
@@ -46,22 +47,23 @@ const fn op(code: u16, operand: u32) -> Instruction {
     Instruction { code, jt: 0, jf: 0, k: operand }
 }
 
-/// Goes on with the next instruction if so, else skips `otherwise` instructions.
+/// Builds a conditional jump that continues if the test is true, and otherwise skips `otherwise` instructions.
 const fn when(code: u16, operand: u32, otherwise: u8) -> Instruction {
     Instruction { code, jt: 0, jf: otherwise, k: operand }
 }
 
-/// Goes on with the next instruction unless so, then skips `then` instructions.
+/// Builds a conditional jump that skips `then` instructions if the test is true, and otherwise continues.
 const fn unless(code: u16, operand: u32, then: u8) -> Instruction {
     Instruction { code, jt: then, jf: 0, k: operand }
 }
 
-/// Low half of an argument. Values that matter here fit in it, and the kernel ignores the rest for these calls.
+/// Loads the low 32 bits of a call argument. The values that are checked fit in them, and the kernel ignores the high bits for
+/// these calls.
 const fn load_argument(index: u32) -> Instruction {
     op(LOAD, ARGS_OFFSET + 8 * index)
 }
 
-/// The whole filter, for this machine and who holds these capabilities. `nodes`: they may make files of devices.
+/// Compiles the filter for this architecture and a container with these capabilities. `nodes` allows creating device nodes.
 pub fn compile(capabilities: u64, nodes: bool) -> Vec<Instruction> {
     compile_for(NATIVE, capabilities, nodes)
 }
@@ -71,7 +73,7 @@ fn compile_for(calls: &Calls, capabilities: u64, nodes: bool) -> Vec<Instruction
     code.extend([when(AT_LEAST, X32_BIT, 1), op(RETURN, UNKNOWN)]);
     let freed = calls.by_capability.iter().filter(|(capability, _)| capabilities >> capability & 1 == 1);
     code.extend(freed.flat_map(|(_, calls)| *calls).flat_map(|call| [when(EQUAL, *call, 1), op(RETURN, ALLOW)]));
-    // Not filterable by its arguments, which lie in memory: without it, programs use clone.
+    // The arguments of clone3 are in memory, which a filter cannot read. With ENOSYS, programs fall back to clone.
     code.extend([when(EQUAL, calls.clone3, 1), op(RETURN, UNKNOWN)]);
     code.extend([when(EQUAL, calls.clone, 4), load_argument(0)]);
     code.extend([unless(ANY_BIT, NAMESPACES, 1), op(RETURN, ALLOW), op(RETURN, DENY)]);
@@ -85,11 +87,12 @@ fn compile_for(calls: &Calls, capabilities: u64, nodes: bool) -> Vec<Instruction
     code
 }
 
-/// Calls of one verdict in a row as one range, which ends where the next begins.
+/// Merges consecutive call numbers with the same verdict into ranges of (first number, verdict). Each range ends where the next
+/// starts.
 fn ranges(verdicts: BTreeMap<u32, u32>) -> Vec<(u32, u32)> {
     let mut all = vec![(0, UNKNOWN)];
     for (call, verdict) in verdicts {
-        // What lies between was in no list; the range for it was begun behind the last call.
+        // After each call a range for unlisted numbers is opened. Drop that range if it turns out to be empty.
         if all.last().is_some_and(|(begin, _)| *begin == call) {
             all.pop();
         }
@@ -101,14 +104,15 @@ fn ranges(verdicts: BTreeMap<u32, u32>) -> Vec<(u32, u32)> {
     all
 }
 
-/// Finds the range of a number in a few steps: the kernel runs the filter once for every call there is when it is installed.
+/// Compiles a binary search over the ranges. Speed matters because the kernel runs a new filter once for every system call number
+/// when it is installed.
 fn search(ranges: &[(u32, u32)]) -> Vec<Instruction> {
     let (lower, upper) = ranges.split_at(ranges.len() / 2);
     match (lower, upper) {
         ([], [(_, verdict), ..]) => vec![op(RETURN, *verdict)],
         (_, [(begin, _), ..]) => {
             let lower = search(lower);
-            // By a jump of its own, since a condition skips 255 instructions at most.
+            // Use a separate unconditional jump, because a conditional one can skip at most 255 instructions.
             let mut code = vec![when(AT_LEAST, *begin, 1), op(JUMP, u32::try_from(lower.len()).unwrap_or(u32::MAX))];
             code.extend(lower);
             code.extend(search(upper));
@@ -118,7 +122,7 @@ fn search(ranges: &[(u32, u32)]) -> Vec<Instruction> {
     }
 }
 
-/// `personality(2)`: only the values that change nothing of weight, as in docker's profile.
+/// Builds the check for `personality(2)`, which allows only harmless values, as in Docker's profile.
 fn personality() -> Vec<Instruction> {
     const VALUES: [u32; 5] = [0, 0x0008, 0x0002_0000, 0x0002_0008, 0xFFFF_FFFF];
     let mut code = vec![load_argument(0)];
@@ -129,8 +133,8 @@ fn personality() -> Vec<Instruction> {
     code
 }
 
-/// Sockets that no container has: `AF_VSOCK` leads to the hypervisor, past every network namespace; `AF_ALG` into the kernel's ciphers;
-/// the others into code that nobody has looked after for years.
+/// The socket families that are denied in every container. `AF_VSOCK` reaches the hypervisor regardless of network namespaces,
+/// `AF_ALG` exposes the kernel's ciphers, and the kernel code of the others has been unmaintained for years.
 const DENIED_FAMILIES: [i32; 9] = [
     libc::AF_VSOCK,
     libc::AF_ALG,
@@ -143,10 +147,11 @@ const DENIED_FAMILIES: [i32; 9] = [
     libc::AF_CAIF,
 ];
 
-/// The last that is known here (`AF_MCTP`, linux/socket.h). What a later kernel adds has to be looked at first.
+/// The highest allowed socket family (`AF_MCTP`, linux/socket.h). Families from later kernels are denied until they have been
+/// reviewed.
 const LAST_FAMILY: u32 = 45;
 
-/// `socket(2)`, but for those.
+/// Builds the check for `socket(2)`, which rejects [`DENIED_FAMILIES`] and families above [`LAST_FAMILY`].
 fn socket() -> Vec<Instruction> {
     let mut code = vec![load_argument(0)];
     for family in DENIED_FAMILIES {
@@ -156,15 +161,15 @@ fn socket() -> Vec<Instruction> {
     code
 }
 
-/// The same for whole systems, as lines to be added to LXC's own profile (lxc.container.conf(5), "SECCOMP CONFIGURATION"), which says
-/// what is refused and lets everything else through. Programs of 32 bits, which systems may run and applications not, are not held by these
-/// lines: their `socketcall` keeps the family in memory, where no filter sees it.
+/// Returns the lines that deny the same socket families in system containers. They are appended to LXC's own profile, which is a
+/// deny list (lxc.container.conf(5), "SECCOMP CONFIGURATION"). They do not restrict 32-bit programs, which only system containers
+/// may run: `socketcall` passes the family in memory, which a filter cannot read.
 pub fn lxc_profile_lines() -> String {
     let refused = DENIED_FAMILIES.map(|family| format!("socket errno {} [0,{family},SCMP_CMP_EQ]\n", libc::EPERM));
     format!("\n[all]\n{}", refused.concat())
 }
 
-/// `mknod`: files, pipes and sockets, but no devices.
+/// Builds the check for `mknod`, which allows regular files, FIFOs and sockets but no devices.
 fn plain_nodes_only(mode_argument: u32) -> Vec<Instruction> {
     let mut code = vec![load_argument(mode_argument), op(AND, libc::S_IFMT)];
     for kind in [0, libc::S_IFREG, libc::S_IFIFO, libc::S_IFSOCK] {
@@ -174,7 +179,7 @@ fn plain_nodes_only(mode_argument: u32) -> Vec<Instruction> {
     code
 }
 
-/// Runs `code`, which ends in a verdict, for one call only.
+/// Wraps `code`, which must end in a verdict, so that it runs only for the system call `call`.
 fn for_call(call: u32, code: Vec<Instruction>) -> Vec<Instruction> {
     let length = u8::try_from(code.len()).unwrap_or(u8::MAX);
     let mut all = vec![when(EQUAL, call, length)];
@@ -182,13 +187,13 @@ fn for_call(call: u32, code: Vec<Instruction>) -> Vec<Instruction> {
     all
 }
 
-/// Puts this process, and all it will ever start, under the filter. Needs no-new-privileges first, or `SYS_ADMIN`.
+/// Installs the filter for this process and all its future descendants. Needs `no_new_privs` or `CAP_SYS_ADMIN`.
 pub fn install(program: &mut [Instruction]) -> Result<()> {
     install_with(program, 0).map(drop)
 }
 
-/// Makes this thread, and all it will start, wait for an answer when it asks for a raw socket with an ICMP protocol. Returns the
-/// descriptor on which these requests arrive (seccomp_unotify(2)). Needs `SYS_ADMIN`.
+/// Installs a filter that suspends requests for raw ICMP sockets from this thread and its descendants until a supervisor
+/// responds. Returns the descriptor on which these requests arrive (seccomp_unotify(2)). Needs `CAP_SYS_ADMIN`.
 pub fn intercept_icmp_sockets() -> Result<OwnedFd> {
     /// The bits of a socket's type without its flags (`SOCK_TYPE_MASK`).
     const TYPE: u32 = 0xf;

@@ -1,7 +1,7 @@
-//! One connection to a shim's socket: asking, a line at a time, or a console, which speaks frames of [`api::stream`].
+//! One connection to a shim's socket. It carries either line-based requests or, for a console, the frames of [`api::stream`].
 //!
-//! Nothing here waits. Of what a console's client is too slow to take, at most one read is kept; the rest is counted, and the client is
-//! told how much it missed.
+//! Nothing here blocks. For a console that reads too slowly, at most one read of output is buffered. The rest is dropped and
+//! counted, and the client receives the number of missed bytes.
 
 use super::control::{LINE_MAX, Request, Response};
 use api::stream::{FRAME_MAX, FrameKind};
@@ -15,62 +15,63 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Kind and length in front of each frame's payload.
+/// The size of a frame header: one byte for the kind and four for the length.
 const HEADER: usize = 5;
-/// Longest payload of a frame that is no input.
+/// Maximum payload of a frame other than input.
 const MAX_CONTROL_PAYLOAD: usize = 16;
-/// What the kernel keeps of output for a console: a pause of some tenths of a second at full speed.
+/// The socket send buffer of a console. It covers a pause of a few tenths of a second at full output speed.
 const SEND_BUFFER: usize = 1 << 20;
-/// Who is awaited may pause for so long until its program goes on without it, and may take as long for what comes last.
+/// How long the foreground client may stall before the program continues without it. It also gets this long to read the final
+/// output.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(600);
-/// When all has ended and is written down, other consoles have so long to take the rest.
+/// How long other consoles get to read their remaining output after the exit record has been written.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// So much is kept for who is awaited: what pipes held when their program had ended.
+/// Maximum output buffered for the foreground client. It covers what the pipes can hold when the program exits.
 const UNSENT_MAX: usize = 2 << 20;
 
-/// A connection.
+/// A connection to the shim's control socket.
 pub struct Client {
     stream: UnixStream,
-    /// What came and is not understood yet.
+    /// The received bytes that have not been parsed yet.
     received: Vec<u8>,
-    /// Bytes of an input frame that are yet to come.
+    /// The number of bytes of the current input frame that have not arrived yet.
     rest: usize,
-    /// What it is connected to.
+    /// The console state, if the client is attached to a container.
     pub console: Option<Console>,
-    /// It has asked and was answered: if it stays, it is to hear that something has changed.
+    /// Whether the client has received a response. If it then stays connected, it is watching the pod for changes.
     pub answered: bool,
 }
 
 /// A client that is connected to a container's program.
 pub struct Console {
-    /// By index.
+    /// The index of the container.
     pub container: usize,
-    /// It is the one that started the program in the foreground.
+    /// Whether this is the client that started the program in the foreground.
     pub foreground: bool,
-    /// Rest of the frame that was last begun.
+    /// The output that the socket has not accepted yet.
     unsent: Vec<u8>,
-    /// Bytes of output left out since.
+    /// The number of output bytes dropped since the last report.
     missed: u64,
-    /// When it last took something.
+    /// The time of the last write to the socket.
     last_write: Instant,
 }
 
-/// What came from a client.
+/// A message from a client.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Message {
-    /// A request.
+    /// A control request.
     Request(Request),
-    /// Bytes for the program.
+    /// Bytes for the program's standard input.
     Input(Vec<u8>),
-    /// No more of those.
+    /// The end of the input.
     End,
-    /// Columns and rows of its terminal.
+    /// The terminal's new columns and rows.
     Resize(u16, u16),
     /// A signal for the program.
     Signal(i32),
 }
 
-/// It talks what nobody understands: let it go.
+/// The client sent invalid data and must be disconnected.
 #[derive(Debug)]
 pub struct ProtocolError;
 
@@ -81,13 +82,13 @@ impl AsFd for Client {
 }
 
 impl Client {
-    /// A new connection.
+    /// Wraps an accepted connection. Returns `None` if it cannot be made non-blocking.
     pub fn new(stream: UnixStream) -> Option<Self> {
         stream.set_nonblocking(true).ok()?;
         Some(Self { stream, received: Vec::new(), rest: 0, console: None, answered: false })
     }
 
-    /// Reads what is there. False: it is gone.
+    /// Reads the available bytes into the buffer. Returns false if the client has disconnected.
     pub fn receive(&mut self) -> bool {
         let mut buffer = [0; LINE_MAX];
         match self.stream.read(&mut buffer) {
@@ -100,7 +101,7 @@ impl Client {
         }
     }
 
-    /// The next thing it said; none until more has come.
+    /// Parses the next message from the buffer. Returns `None` until more bytes arrive.
     pub fn next_message(&mut self) -> Result<Option<Message>, ProtocolError> {
         if self.console.is_some() { self.parse_frame() } else { self.parse_line() }
     }
@@ -113,7 +114,7 @@ impl Client {
         serde_json::from_slice(&line).map(|request| Some(Message::Request(request))).map_err(|_| ProtocolError)
     }
 
-    /// Input is passed on as it comes, not frame by frame, so that little has to be kept.
+    /// Parses a console frame. Input is returned as it arrives, without waiting for the whole frame, so that little is buffered.
     fn parse_frame(&mut self) -> Result<Option<Message>, ProtocolError> {
         if self.rest == 0 {
             let Some([kind, length @ ..]) = self.received.first_chunk::<HEADER>().copied() else { return Ok(None) };
@@ -153,7 +154,8 @@ impl Client {
         }
     }
 
-    /// Answers a request. An answer fits in a socket's buffer; a client that does not read is gone.
+    /// Sends a response and returns whether that worked. A response fits in the socket buffer, so a client that cannot take it
+    /// counts as gone.
     pub fn send_response(&mut self, response: &Response) -> bool {
         let mut text = serde_json::to_vec(response).unwrap_or_default();
         text.push(b'\n');
@@ -161,9 +163,9 @@ impl Client {
         self.stream.write(&text).is_ok_and(|written| written == text.len())
     }
 
-    /// From the answer on it is a console.
+    /// Turns the connection into a console. Frames follow after the response.
     pub fn open(&mut self, container: usize, foreground: bool, now: Instant) {
-        // Root may; where it may not, what the kernel gives everybody is enough.
+        // Only root may force the buffer size. Otherwise the kernel's default is sufficient.
         let _ = setsockopt(&self.stream, sockopt::SndBufForce, &SEND_BUFFER);
         self.console = Some(Console { container, foreground, unsent: Vec::new(), missed: 0, last_write: now });
     }
@@ -173,23 +175,23 @@ impl Client {
         self.console.as_ref().is_some_and(|console| console.container == container)
     }
 
-    /// Something waits for room.
+    /// Whether output is waiting for the socket to become writable.
     pub fn has_unsent(&self) -> bool {
         self.console.as_ref().is_some_and(|console| !console.unsent.is_empty())
     }
 
-    /// Until when output of its container waits for it, if it does.
+    /// Returns the time until which the container's output is paused for this client, if it is a stalled foreground client.
     pub fn pauses_output_until(&self, now: Instant) -> Option<Instant> {
         let console = self.console.as_ref().filter(|console| console.foreground && !console.unsent.is_empty())?;
         Some(console.last_write + FOREGROUND_TIMEOUT).filter(|until| now < *until)
     }
 
-    /// How long it is waited for when its program has ended.
+    /// Returns how long this client gets to read its remaining output after the program has exited.
     pub fn drain_timeout(&self) -> Duration {
         if self.console.as_ref().is_some_and(|console| console.foreground) { FOREGROUND_TIMEOUT } else { DRAIN_TIMEOUT }
     }
 
-    /// Sends output, or leaves it out. False: the client is gone.
+    /// Sends output, or drops it if the client is too slow. Returns false if the client has disconnected.
     pub fn send_output(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         if !self.flush(now) {
             return false;
@@ -207,7 +209,7 @@ impl Client {
         }
     }
 
-    /// The last frame, behind everything that is still to be sent.
+    /// Queues the final frame after all pending output, and flushes. Returns false if the client has disconnected.
     pub fn send_final(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         if let Some(console) = &mut self.console {
             let missed = std::mem::take(&mut console.missed);
@@ -219,7 +221,8 @@ impl Client {
         self.flush(now)
     }
 
-    /// Sends what is left of the last frame, as far as there is room, and then what was left out meanwhile. False: the client is gone.
+    /// Writes as much pending output as the socket accepts, followed by the count of missed bytes. Returns false if the client
+    /// has disconnected.
     pub fn flush(&mut self, now: Instant) -> bool {
         let Some(console) = &mut self.console else { return true };
         while !console.unsent.is_empty() {
@@ -240,7 +243,7 @@ impl Client {
         }
     }
 
-    /// Sends a frame, of which what finds no room is kept.
+    /// Sends a frame, and buffers the part that the socket does not accept.
     fn send_frame(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         let header = header(kind, bytes);
         let written = loop {

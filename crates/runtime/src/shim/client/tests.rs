@@ -1,4 +1,4 @@
-//! What clients say in pieces, and slow ones.
+//! Tests for fragmented client messages and slow clients.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn all_messages(client: &mut Client) -> Vec<Message> {
     std::iter::from_fn(|| client.next_message().unwrap()).collect()
 }
 
-/// Frames of a whole conversation, cut up: kind and payload.
+/// Splits a byte stream into frames, as pairs of kind and payload.
 fn frames(mut bytes: &[u8]) -> Vec<(u8, Vec<u8>)> {
     let mut all = Vec::new();
     while let Some((header, rest)) = bytes.split_first_chunk::<HEADER>() {
@@ -108,7 +108,7 @@ fn the_foreground_client_pauses_output_until_a_timeout() {
     }
     assert_eq!(client.pauses_output_until(now), Some(now + FOREGROUND_TIMEOUT));
     assert!(client.pauses_output_until(now + FOREGROUND_TIMEOUT).is_none());
-    // What is read nevertheless, since its program has ended, is kept: all that pipes can hold.
+    // Output that is read anyway, because the program has exited, is buffered up to the capacity of the pipes.
     while client.console.as_ref().unwrap().unsent.len() < UNSENT_MAX {
         assert!(client.send_output(FrameKind::Stdout, &[b'x'; 30_000], now));
         assert_eq!(client.console.as_ref().unwrap().missed, 0);

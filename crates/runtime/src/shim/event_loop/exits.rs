@@ -1,4 +1,4 @@
-//! Ends: of one program, what follows for the others of its pod; of the last one, the record.
+//! Handles container exits: starts or stops the pod's other containers, and writes the exit record after the last one.
 
 use super::EventLoop;
 use crate::{
@@ -15,11 +15,11 @@ use crate::{
 use api::{Name, spec::ContainerKind};
 use std::{os::fd::AsFd as _, time::Duration};
 
-/// When one container ends, the others have so long to stop before they are killed.
+/// The grace period for the other containers when one container's exit stops the pod.
 const OTHERS_GRACE: Duration = Duration::from_secs(10);
 
 impl EventLoop<'_> {
-    /// Notes which children have ended.
+    /// Reaps exited children and records their exit codes, then starts any containers that were waiting for them.
     pub(super) fn reap(&mut self) {
         loop {
             let mut status = 0;
@@ -41,7 +41,8 @@ impl EventLoop<'_> {
         }
     }
 
-    /// After one whose end others wait for, and that went well, the pod goes on. Any other that ends by itself takes the rest with it.
+    /// Handles a container that exited by itself. The pod continues if the exit was successful and other containers wait for it.
+    /// Any other exit stops the remaining containers.
     fn handle_exit(&mut self, name: Name, code: i32) {
         let all = &self.task.pod.containers;
         let early = |name| start_order::runs_to_completion(all, name);
@@ -53,7 +54,8 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Starts those whose turn has come. Who watches the pod is let go then, to look again.
+    /// Starts the containers whose dependencies are met. Clients that watch the pod are then disconnected, which makes them
+    /// request the status again.
     fn start_pending(&mut self) {
         let before = self.pod.containers.len();
         if let Err(refusal) = self.pod.start_pending(self.task, self.listener.as_fd()) {
@@ -66,7 +68,7 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Everything has ended: record, then clean up, in this order, so that no exit code is ever lost.
+    /// Writes the exit record and then cleans up. This order ensures that the exit code is never lost.
     pub(super) fn finish(mut self) -> Result<()> {
         let at = now();
         for output in &mut self.outputs {
@@ -83,7 +85,7 @@ impl EventLoop<'_> {
         };
         let written = record.write(&self.task.paths.exit_file());
         if let Ok(layout) = layout {
-            // What a system container left running, and processes that joined from outside.
+            // Kill any processes that a system container left running or that joined the cgroup from outside.
             let _ = layout.kill(&self.cgroup()).and_then(|()| layout.remove(&self.cgroup()));
         }
         let _ = std::fs::remove_file(self.task.paths.run.join(SOCKET));
@@ -91,8 +93,9 @@ impl EventLoop<'_> {
         written
     }
 
-    /// The pod's first container's; of one that has not begun, that of whose end kept it from that, and never 0: its work is not done. LXC's
-    /// keeper does not pass on how a system ended: zero, unless we killed it.
+    /// Returns the pod's exit code, which is that of its first container. If that container never started, it is the code of the
+    /// container whose exit prevented the start, and never 0, because the work was not done. `lxc-start` does not pass on a
+    /// system's exit status, so that is 0 unless the shim killed it.
     pub(super) fn exit_code(&self) -> i32 {
         if self.killed && self.task.pod.containers.iter().any(|c| c.kind == ContainerKind::System) {
             return KILLED;
@@ -109,19 +112,19 @@ impl EventLoop<'_> {
         }
     }
 
-    /// The pod's first container, if it has begun.
+    /// Returns the first container of the pod's spec, if it has started.
     fn first(&self) -> Option<&Container> {
         self.pod.find(&self.task.pod.containers.first()?.name)
     }
 
-    /// What there is to say beyond the exit code.
+    /// Returns the reason for the exit, if the exit code alone does not explain it.
     fn message(&self, layout: &CgroupLayout) -> Option<String> {
-        // Limits may have been changed since.
+        // Read the saved configuration, because the limits may have changed since the start.
         let pod = read_json(&self.task.paths.pod_file()).ok().flatten();
         let asked = pod.as_ref().unwrap_or(&self.task.pod);
         let begun = asked.containers.iter().filter_map(|asked| Some((self.pod.find(&asked.name)?, asked)));
         for (container, asked) in begun {
-            // Of a system, its keeper says no more than that it ended badly.
+            // For a system container, `lxc-start` only reports that it failed, not that it was killed.
             let fell =
                 if container.kind == ContainerKind::App { container.killed_externally } else { container.exit_code != Some(0) };
             if fell && layout.oom_kills(&container.cgroup) > 0 {

@@ -1,4 +1,5 @@
-//! The shim's loop: output to logs and consoles, ends to the record. What clients say is [`talk`]; what follows when a program ends is [`ends`].
+//! The shim's event loop. It copies container output to logs and consoles, and stops containers on request. [`talk`] handles
+//! client requests, and [`ends`] handles container exits.
 
 mod exits;
 mod requests;
@@ -31,20 +32,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Bytes read from a container in one go.
+/// The size of one read from a container's output.
 const READ_BYTES: usize = 32 << 10;
-/// Output of containers that have ended is read for so long: a program outside may hold their pipes.
+/// How long output is still read after all containers have exited. A process outside them may be holding their pipes open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A system that says when it is up is waited for so long: from then on it counts as running all the same.
+/// How long to wait for a system container's readiness notification. After that it counts as running anyway.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest message about that, and the line in it that says so (sd_notify(3)).
+/// Maximum size of a readiness notification. `READY` is the line in it that reports readiness (sd_notify(3)).
 const READY_BYTES: usize = 4096;
 const READY: &[u8] = b"READY=1";
-/// Pause before a system that did not hear it is asked to stop again.
+/// The interval at which the stop request is repeated to a system container that could not receive it.
 const STOP_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Longest pause, in milliseconds, while a line is not finished: clocks are set.
+/// Maximum poll timeout in milliseconds while a partial line waits to be logged. Its due time is on the wall clock, which can
+/// jump.
 const MAX_FLUSH_DELAY_MS: u64 = 1000;
-/// Pause before killing is tried again.
+/// The interval at which SIGKILL is repeated.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One stream of a container's output.
@@ -53,11 +55,11 @@ struct Output {
     fd: OwnedFd,
     lines: LineSplitter,
     kind: FrameKind,
-    /// Who it was for has gone: its program is to notice, by a write that fails.
+    /// Whether the foreground client can no longer show this stream. It is then closed, so that the program's next write fails.
     abandoned: bool,
 }
 
-/// Who has something, or room for something. By index in the shim's lists.
+/// A descriptor that the event loop polls. The numbers are indices into its lists of containers, outputs and clients.
 #[derive(Clone, Copy)]
 enum Source {
     Signals,
@@ -68,7 +70,7 @@ enum Source {
     Client(usize),
 }
 
-/// All a shim holds while its pod runs.
+/// The state of a shim while its pod is running.
 pub struct EventLoop<'a> {
     task: &'a ShimTask,
     pod: Pod,
@@ -76,21 +78,21 @@ pub struct EventLoop<'a> {
     signals: SignalFd,
     outputs: Vec<Output>,
     clients: Vec<Client>,
-    /// When those that did not hear are asked to stop again.
+    /// The time at which the stop request is repeated to containers that could not receive it.
     stop_retry_at: Option<Instant>,
-    /// When what is left is killed.
+    /// The time at which the remaining containers are killed.
     kill_at: Option<Instant>,
-    /// When the last container had ended and output is no longer waited for.
+    /// The time at which reading output stops. It is set once the last container has exited.
     drain_until: Option<Instant>,
-    /// Name and exit code of the container that ended first by itself, in a pod of several.
+    /// The name and exit code of the container whose exit caused the pod to stop.
     first_exit: Option<(Name, i32)>,
-    /// Why one that comes after others could not be started.
+    /// The failure of a container that could not be started after its dependencies.
     start_failure: Option<StartFailure>,
     stopping: bool,
     killed: bool,
-    /// Until when systems that boot are waited for.
+    /// The deadline for system containers to finish booting.
     booting: Option<Instant>,
-    /// The timer of the leases of its volumes.
+    /// The fencing timer for the leases of the pod's volumes.
     pub fence: Option<Fence>,
 }
 
@@ -118,7 +120,7 @@ impl<'a> EventLoop<'a> {
         new
     }
 
-    /// Takes the output of those that have just begun.
+    /// Adds the output streams of newly started containers to the event loop.
     fn register_outputs(&mut self) {
         for (index, container) in self.pod.containers.iter_mut().enumerate() {
             for (fd, stderr) in container.outputs.drain(..) {
@@ -129,7 +131,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Attends to the pod until its systems are up, its containers have ended, or too much time has passed. Gives what runs then.
+    /// Runs the event loop until all system containers have booted or exited, or until [`BOOT_TIMEOUT`]. Returns the pod's state.
     pub fn run_until_ready(&mut self) -> Result<Running> {
         let mut buffer = vec![0; READ_BYTES];
         let until = base::env::instant() + BOOT_TIMEOUT;
@@ -146,7 +148,7 @@ impl<'a> EventLoop<'a> {
         Ok(self.pod.running(self.task))
     }
 
-    /// Attends to the pod until its last container has ended, then writes the record.
+    /// Runs the event loop until the last container has exited, then writes the exit record.
     pub fn run_until_exit(mut self) -> Result<()> {
         let mut buffer = vec![0; READ_BYTES];
         loop {
@@ -163,7 +165,7 @@ impl<'a> EventLoop<'a> {
     }
 
     fn is_over(&mut self) -> bool {
-        // Who waits may yet begin.
+        // Containers that wait for dependencies may still start.
         let waiting = !self.stopping && self.pod.containers.len() < self.task.pod.containers.len();
         if waiting || self.pod.containers.iter().any(|c| c.exit_code.is_none()) {
             return false;
@@ -177,17 +179,19 @@ impl<'a> EventLoop<'a> {
         self.outputs.is_empty() || now >= silent_at
     }
 
-    /// Until when a container's output is not read: for who is awaited, until they are here, and as long as they have no room.
+    /// Returns the time until which a container's output is not read. Reading pauses until the foreground client attaches, and
+    /// while that client's socket is full.
     fn output_paused_until(&self, container: usize, now: Instant) -> Option<Instant> {
         let of = &self.pod.containers[container];
         let to_come = of.attach_deadline.filter(|until| now < *until);
-        // What a program that has ended has left in its pipes is little, and nobody's news are to wait for a slow reader.
+        // Do not pause after the program has exited. Little is left in its pipes, and a slow reader must not delay the exit
+        // report.
         let clients = self.clients.iter().filter(|client| of.exit_code.is_none() && client.watches(container));
         to_come.or_else(|| clients.filter_map(|client| client.pauses_output_until(now)).max())
     }
 
-    /// Who has something to read or room for what waits. The others are not asked: a hang-up that is not heeded would be told at once,
-    /// again and again.
+    /// Polls and returns the sources that are ready. Only sources that will be handled are polled, because an unhandled hang-up
+    /// would make `poll` return at once every time.
     fn wait(&self) -> Result<Vec<Source>> {
         let (asked, timeout) = self.poll_set();
         let mut all: Vec<PollFd<'_>> = asked.iter().map(|(_, fd, flags)| PollFd::new(*fd, *flags)).collect();
@@ -199,7 +203,7 @@ impl<'a> EventLoop<'a> {
         Ok(asked.iter().zip(ready).filter(|(_, ready)| *ready).map(|((source, ..), _)| *source).collect())
     }
 
-    /// Who is asked, for what, and for how long.
+    /// Returns the descriptors to poll with their events, and the timeout.
     fn poll_set(&self) -> (Vec<(Source, BorrowedFd<'_>, PollFlags)>, PollTimeout) {
         let (now, reads, writes) = (base::env::instant(), PollFlags::POLLIN, PollFlags::POLLOUT);
         let mut all = vec![(Source::Signals, self.signals.as_fd(), reads), (Source::Listener, self.listener.as_fd(), reads)];
@@ -235,7 +239,8 @@ impl<'a> EventLoop<'a> {
         (all, timeout)
     }
 
-    /// From the last to the first, so that what is removed changes no index that is still to come.
+    /// Handles the ready sources. It goes from last to first, so that removing an entry does not change an index that is still to
+    /// be handled.
     fn dispatch(&mut self, ready: &[Source], buffer: &mut [u8]) {
         for source in ready.iter().rev() {
             match *source {
@@ -250,7 +255,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Writes what there is of lines that are not finished for a while.
+    /// Writes to the log the partial lines that have been pending for too long.
     fn flush_partial_lines(&mut self) {
         let at = now();
         for output in self.outputs.iter_mut().filter(|output| output.lines.due().is_some_and(|due| due <= at)) {
@@ -260,7 +265,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// What a system says of its boot.
+    /// Reads a notification from a system container's init, and notes whether the boot has finished.
     fn read_notification(&mut self, container: usize) {
         let mut message = [0; READY_BYTES];
         let ready = &mut self.pod.containers[container].ready;
@@ -271,7 +276,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Moves output to the log and to consoles. False: the stream has ended.
+    /// Copies output to the log and to consoles. Returns false at the end of the stream.
     fn relay(&mut self, index: usize, buffer: &mut [u8]) -> bool {
         let output = &mut self.outputs[index];
         let (container, kind, mut encoded, at) = (output.container, output.kind, Vec::new(), now());
@@ -279,7 +284,7 @@ impl<'a> EventLoop<'a> {
             Ok(0) => (false, &buffer[..0]),
             Ok(length) => (true, &buffer[..length]),
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return true,
-            // A terminal whose last user is gone reads EIO.
+            // Reading a pty master fails with EIO once the last slave descriptor is closed.
             Err(_) => (false, &buffer[..0]),
         };
         output.lines.feed(bytes, at, &mut encoded);
@@ -298,7 +303,7 @@ impl<'a> EventLoop<'a> {
         alive
     }
 
-    /// Signals the main process of a container, or of each that runs.
+    /// Sends a signal to the main process of one container, or of all running containers.
     fn signal(&mut self, only: Option<&Name>, signal: i32) {
         let is_target = |c: &&mut Container| c.exit_code.is_none() && only.is_none_or(|only| *only == c.name);
         for container in self.pod.containers.iter_mut().filter(is_target) {
@@ -306,14 +311,15 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Asks each container to stop in its own way; later those again that did not hear it.
+    /// Sends each running container its stop request. With `retry`, only containers that could not receive the last request get
+    /// it.
     fn request_stop(&mut self, retry: bool) {
         for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (c.stop_undelivered || !retry)) {
             let Some(main) = container.main() else { continue };
             match container.kind {
                 ContainerKind::System => container.stop_undelivered = !lxc::init::request_stop(container.stop_signal, main),
                 ContainerKind::App => {
-                    // SAFETY: plain numbers; the process is our child.
+                    // SAFETY: the call takes only integers, and the process is our child.
                     unsafe { libc::kill(main, container.stop_signal) };
                 }
             }
@@ -326,7 +332,8 @@ impl<'a> EventLoop<'a> {
             .then(|| base::env::instant() + STOP_RETRY_INTERVAL);
     }
 
-    /// Asks all to stop, and remembers when to kill. The shorter of two graces counts. Nobody is awaited any more.
+    /// Asks all containers to stop and sets the kill deadline. If there is already a deadline, the earlier one applies. The shim
+    /// no longer waits for foreground clients to attach.
     fn stop(&mut self, grace: Duration) {
         self.pod.containers.iter_mut().for_each(|container| container.attach_deadline = None);
         let at = base::env::instant() + grace;
@@ -336,7 +343,7 @@ impl<'a> EventLoop<'a> {
         self.thaw();
     }
 
-    /// A process held still hears nothing, not even its death.
+    /// Thaws the pod, because a frozen process receives no signals, not even SIGKILL.
     fn thaw(&self) {
         let path = self.cgroup();
         if let Ok(layout) = CgroupLayout::detect()
@@ -366,11 +373,11 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// A system without a first process, as one that is just rebooting, cannot be killed by it.
+    /// Kills `lxc-start` itself for system containers that have no init process to kill, as during a reboot.
     fn kill_lxc_monitors(&self) {
         let running = self.pod.containers.iter().filter(|c| c.exit_code.is_none());
         for container in running.filter(|c| c.kind == ContainerKind::System && c.main().is_none()) {
-            // SAFETY: plain numbers; it is our child and not reaped yet.
+            // SAFETY: the call takes only integers. The process is our child and has not been reaped.
             unsafe { libc::kill(container.child, libc::SIGKILL) };
         }
     }

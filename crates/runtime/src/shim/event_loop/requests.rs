@@ -1,4 +1,4 @@
-//! What clients say: requests to actions, consoles to the programs they lead to, and the farewell.
+//! Handles the shim's clients: control requests, console input, and the final exit frame.
 
 use super::{EventLoop, Output};
 use crate::shim::{
@@ -9,9 +9,9 @@ use api::{Name, stream::FrameKind};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::{os::fd::AsFd as _, time::Duration};
 
-/// Connections at once: agents that come and go, and consoles.
+/// Maximum number of simultaneous connections, from agents and consoles together.
 const CLIENTS_MAX: usize = 32;
-/// Consoles among them: agents must always get through.
+/// Maximum number of consoles. It is below [`CLIENTS_MAX`] so that the agent can always connect.
 const CONSOLES_MAX: usize = 16;
 
 impl EventLoop<'_> {
@@ -23,13 +23,14 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Whether a client is listened to: a console is not while its program does not take what came before.
+    /// Whether to read from a client. A console is not read while the program has not consumed its earlier input.
     pub(super) fn should_read(&self, client: &Client) -> bool {
         let full = |container: &usize| self.pod.containers[*container].input.pending_fd().is_some();
         client.console.as_ref().map(|console| console.container).as_ref().is_none_or(|container| !full(container))
     }
 
-    /// Sends a client what waits for it, hears it, and does what it asks. False: let it go.
+    /// Flushes a client's pending output, then reads and handles its messages. Returns false if the client should be
+    /// disconnected.
     pub(super) fn serve(&mut self, index: usize) -> bool {
         if !self.clients[index].flush(base::env::instant()) {
             return false;
@@ -71,8 +72,8 @@ impl EventLoop<'_> {
         true
     }
 
-    /// Who ran the program in the foreground has nobody to show its output to any more. One that lives on after the signal that says so
-    /// cannot write any more, as anywhere else.
+    /// Marks standard output as abandoned, because the foreground client can no longer display it. A program that survives the
+    /// SIGPIPE then gets write errors, as in a shell pipeline.
     fn abandon_stdout(&mut self, client: usize) {
         let client = &self.clients[client];
         let theirs = |output: &&mut Output| client.watches(output.container) && output.kind == FrameKind::Stdout;
@@ -128,7 +129,8 @@ impl EventLoop<'_> {
         Ok(opened)
     }
 
-    /// A console begins with the line its program is at: a prompt, as a rule. Who reads the log before gets what is not in there.
+    /// Sends a new console the current partial line, which is usually a prompt. The foreground client reads the log first, so it
+    /// gets only the part that is not logged yet.
     fn send_partial_lines(&mut self, index: usize) -> bool {
         let (outputs, client) = (&self.outputs, &mut self.clients[index]);
         let whole = client.console.as_ref().is_some_and(|console| console.foreground);
@@ -137,7 +139,8 @@ impl EventLoop<'_> {
         begun.into_iter().all(|(kind, text)| text.is_empty() || client.send_output(kind, text, base::env::instant()))
     }
 
-    /// Tells consoles how their programs ended. All others are let go first: nobody's news waits for a slow console.
+    /// Sends each console its container's exit code. All other clients are disconnected first, so that a slow console does not
+    /// delay the exit report.
     pub(super) fn close_clients(&mut self, message: Option<&str>) {
         self.clients.retain(|client| client.console.is_some());
         let codes: Vec<i32> = (0..self.pod.containers.len()).map(|index| self.container_exit_code(index)).collect();
@@ -160,7 +163,7 @@ impl EventLoop<'_> {
         }
     }
 
-    /// How one container ended.
+    /// Returns the exit code to report for one container.
     fn container_exit_code(&self, index: usize) -> i32 {
         let first = self.task.pod.containers.first().map(|first| &first.name);
         let own = self.pod.containers.get(index).filter(|one| Some(&one.name) != first).and_then(|one| one.exit_code);

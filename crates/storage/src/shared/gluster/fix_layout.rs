@@ -1,6 +1,6 @@
-//! Lets the directories of a pool that has grown use its new replica set, as `gluster volume rebalance fix-layout` does.
+//! Makes the directories of a grown GlusterFS pool use its new replica set, as `gluster volume rebalance fix-layout` does.
 //!
-//! Each directory has a layout, which says which set gets which new file. A new set has no share in the layouts that exist.
+//! Each directory has a layout that assigns new files to replica sets. Existing layouts do not include a new set.
 
 use super::volfile;
 use crate::shared::{
@@ -11,7 +11,8 @@ use crate::shared::{
 use api::resource::{Pool, pool::REPLICA_SET_SIZE};
 use std::{io, path::Path};
 
-/// The server of the newest set's first brick runs the worker, until that has left its mark beside the brick.
+/// Runs the fix-layout worker if the brick at `index` is the first of a newly added replica set. It runs until it has written a
+/// marker file beside the brick.
 pub fn ensure(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     let part = &pool.parts[index];
     let done = Path::new(&part.path).join("laid-out");

@@ -1,7 +1,8 @@
-//! Answers the one call that GlusterFS's programs need of glusterd: GETSPEC, over ONC RPC (RFC 5531) on a socket that only root reaches.
+//! Serves GETSPEC, the only glusterd call that GlusterFS's programs need, over ONC RPC (RFC 5531) on a socket that only root can
+//! reach.
 //!
-//! A program that reads its volfile from disk never reads it again. One that fetches it does so on SIGHUP, and keeps its open files.
-//! While the agent is away it goes on with what it has.
+//! A program that reads its volfile from disk never reloads it. One that fetches it does so again on SIGHUP, and keeps its files
+//! open. While the agent is down, the program keeps its current volfile.
 
 use crate::shared::context::remove;
 use nix::sys::socket::{Shutdown, shutdown};
@@ -17,16 +18,16 @@ use std::{
     time::Duration,
 };
 
-/// Program, version and procedure.
+/// The RPC program, version and procedure numbers of GETSPEC.
 const GETSPEC: [u32; 3] = [14_398_633, 2, 2];
-/// Marks the last fragment of a record.
+/// The bit in an RPC record mark that flags the last fragment.
 const LAST_FRAGMENT: u32 = 1 << 31;
-/// Largest call, in bytes. A real one has some 200.
+/// The maximum size of an RPC call, in bytes. A real one has about 200.
 const CALL_MAX: u32 = 1 << 16;
-/// Pause after a connection could not be accepted.
+/// The delay after accepting a connection has failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Serves the volfiles beside its socket until it is dropped.
+/// Serves the volfiles in its socket's directory until it is dropped.
 pub struct Server(UnixListener);
 
 impl Server {
@@ -69,7 +70,7 @@ fn serve_connection(mut stream: UnixStream, socket: &Path) -> io::Result<()> {
 fn reply(mut call: &[u8], volfile: impl FnOnce(&str) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
     let call = &mut call;
     let (id, _call, _rpc_version) = (read_u32(call)?, read_u32(call)?, read_u32(call)?);
-    // A reply that was accepted, with an empty verifier.
+    // Builds the header of an accepted RPC reply with an empty verifier, followed by `rest`.
     let accepted = |rest: &[u32]| [id, 1, 0, 0, 0].iter().chain(rest).flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
     if [read_u32(call)?, read_u32(call)?, read_u32(call)?] != GETSPEC {
         const PROC_UNAVAIL: u32 = 3;
@@ -77,7 +78,7 @@ fn reply(mut call: &[u8], volfile: impl FnOnce(&str) -> Option<Vec<u8>>) -> Opti
     }
     let (_credentials, _verifier, key) = (read_tagged_bytes(call)?, read_tagged_bytes(call)?, read_tagged_bytes(call)?);
     let text = volfile(str::from_utf8(key).ok().filter(|key| !key.contains('/'))?)?;
-    // Success, op_ret, op_errno, the text, and no further data.
+    // The body is the success status, `op_ret`, `op_errno`, the volfile and an empty `xdata`.
     let length = text.len() as u32;
     let mut reply = [accepted(&[0, length, 0, length]), text].concat();
     reply.resize(reply.len().next_multiple_of(4) + 4, 0);
@@ -88,7 +89,7 @@ fn read_u32(call: &mut &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(call.split_off(..4)?.try_into().ok()?))
 }
 
-/// A word that is skipped, then bytes with their length and padding.
+/// Skips one 32-bit word, then reads a length-prefixed byte string that is padded to four bytes.
 fn read_tagged_bytes<'a>(call: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (_, length) = (read_u32(call)?, read_u32(call)? as usize);
     call.split_off(..length.next_multiple_of(4))?.get(..length)

@@ -1,4 +1,5 @@
-//! GlusterFS without glusterd. The cluster's store knows the bricks already, so each agent renders the volfiles that glusterd would.
+//! Runs GlusterFS without glusterd. The cluster state already lists the bricks, so each agent renders the volfiles that glusterd
+//! would.
 
 mod fix_layout;
 mod getspec;
@@ -25,23 +26,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Where GlusterFS's programs fetch their volfiles.
+/// The Unix socket from which GlusterFS's programs fetch their volfiles.
 const SOCKET: &str = "volfile.socket";
-/// In the foreground, with warnings on standard error.
+/// The arguments that keep a GlusterFS program in the foreground and log its warnings to standard error.
 const FOREGROUND_ARGS: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
-/// Files that wait for healing are counted up to this number.
+/// The limit at which counting the files that wait for healing stops.
 const PENDING_MAX: usize = 100_000;
-/// While files wait for healing, they are searched for split brain this often.
+/// How often the files that wait for healing are checked for split brain.
 const SPLIT_BRAIN_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct Gluster {
     volfiles: Option<getspec::Server>,
-    /// When split brain was last looked for, and the files that were found.
+    /// The time of the last split-brain check, and the number of files that it found.
     split: Option<(Instant, u64)>,
 }
 
-/// Arguments of a program that follows changes of its volfile. The transport must come after the server, which resets it.
+/// Returns the arguments that make a GlusterFS program fetch its volfile from the agent, so that it can reload it. The transport
+/// option must follow the server option, which resets it.
 fn volfile_server_args(here: Context<'_>, volfile: &str) -> Vec<String> {
     let socket = here.file(SOCKET).display().to_string();
     FOREGROUND_ARGS
@@ -64,7 +66,8 @@ impl Gluster {
         Ok(parts)
     }
 
-    /// Asks the program behind `gluster volume heal info`. It can tell only while all bricks are up.
+    /// Returns the number of files in split brain, refreshed periodically with `glfsheal`, the program behind
+    /// `gluster volume heal info`. The count can be refreshed only while all bricks are up.
     fn count_split_brain(&mut self, here: Context<'_>, pool: &Pool) -> u64 {
         let (looked, count) = self.split.get_or_insert_with(|| (base::env::instant(), 0));
         if looked.elapsed() > SPLIT_BRAIN_INTERVAL {
@@ -107,14 +110,15 @@ fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<Part
     Ok(PartReport { pending: pending as u64, ..PartReport::default() })
 }
 
-/// GlusterFS tells its own clients by negative process ids.
+/// Returns the command for one of GlusterFS's internal clients, which it recognises by their negative client pid.
 fn internal_client(daemon: &Daemon, pid: &str) -> Command {
     let mut command = Command::new("glusterfs");
     command.args(FOREGROUND_ARGS).args([pid, "-f"]).arg(daemon.file("vol"));
     command
 }
 
-/// Has the other bricks note that this one lacks everything, before it starts. Otherwise it would pass for a good, empty copy.
+/// Makes the other bricks record that this replacement brick lacks all data, before it starts. Otherwise they would treat it as a
+/// valid, empty copy.
 fn mark_as_empty(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()> {
     let marker = part::daemon(here, "replace", &pool.parts[index]);
     let at = marker.file("mount");
@@ -141,7 +145,8 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>>
     if !daemon.is_running() && (!subprocess::is_installed("glusterfs") || here.address(here.server).is_err()) {
         return Ok(None);
     }
-    // A running client would fail to create the files that belong on a new replica set, so it hears of one only when that is up.
+    // Add a new replica set to a running client's volfile only once the set is up. Until then, the client would fail to create
+    // the files that belong on it.
     let known = fs::read_to_string(daemon.file("vol")).unwrap_or_default();
     let is_coming = |(index, part): &(usize, &Part)| {
         !known.contains(&volfile::client_name(*index)) && here.connect(&part.server, part.port).is_err()
@@ -152,7 +157,8 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>>
         return Err(io::Error::other(format!("it waits for the new part {part}")));
     }
     daemon.reload_with("vol", &volfile::mount(here, pool))?;
-    // With ACLs the client checks permissions, not the kernel. A name that the kernel has cached would skip the check of its directory.
+    // With ACLs, the client checks permissions instead of the kernel. Disable the kernel's entry cache, because a cached name
+    // would skip the check on its directory.
     let options = ["--acl", "--entry-timeout=0", "--capability", "--fuse-mountopts=nosuid,nodev"].map(str::to_owned);
     Ok(Some(MountMethod::Fuse("glusterfs", [&volfile_server_args(here, "mount")[..], &options].concat())))
 }

@@ -1,4 +1,4 @@
-//! Volfiles: the stacks of translators that GlusterFS's programs run. Pure.
+//! Renders volfiles, which describe the stacks of translators that GlusterFS's programs run. It does no I/O.
 
 use crate::shared::context::{Context, joined};
 use api::resource::{
@@ -9,9 +9,10 @@ use std::net::Ipv4Addr;
 
 /// The name of the GlusterFS volume in every pool. It is part of attributes on the bricks, and must never change.
 pub const VOLUME: &str = "pool";
-/// Where a brick notes the files that other bricks lack.
+/// The directory in which a brick records the files that other bricks lack.
 pub const INDICES: &str = ".glusterfs/indices";
-/// Writes stall for up to twice this many seconds when a brick vanishes. GlusterFS's default is 42.
+/// GlusterFS's ping timeout in seconds, instead of its default of 42. Writes stall for up to twice this time when a brick
+/// disappears.
 const PING_TIMEOUT: u8 = 5;
 
 pub fn id(here: Context<'_>) -> u128 {
@@ -26,7 +27,8 @@ pub fn directory(part: &Part) -> String {
     format!("{}/brick", part.path)
 }
 
-/// Bricks blame each other by this name. A replacement inherits it.
+/// Returns the name under which other bricks record pending changes for the brick at `index`. A replacement brick inherits the
+/// name.
 pub fn client_name(index: usize) -> String {
     format!("{VOLUME}-client-{index}")
 }
@@ -35,7 +37,7 @@ pub fn set_name(index: usize) -> String {
     format!("{VOLUME}-replicate-{}", index / REPLICA_SET_SIZE)
 }
 
-/// It differs for a replacement, which makes clients connect anew.
+/// Returns the name under which a brick is exported. A replacement brick gets another name, which makes clients reconnect.
 fn export_name(part: &Part) -> String {
     format!("/part-{}", part.port)
 }
@@ -46,7 +48,8 @@ fn translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
     format!("volume {name}\n    type {kind}\n{options}{below}end-volume\n\n")
 }
 
-/// With the options of a TCP connection that ends soon after its peer has vanished. A brick frees a client's locks only then.
+/// Renders a translator with TCP options that close a connection soon after its peer disappears. A brick releases a client's
+/// locks only then.
 fn tcp_translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
     let timeout = format!("transport.tcp-user-timeout {}", 2 * PING_TIMEOUT);
     let tcp = [
@@ -88,12 +91,12 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
     .concat()
 }
 
-/// The set that the part at `index` is in. Writes need a majority of its bricks.
+/// Renders the replica set that contains the part at `index`. Writes need a majority of the set's bricks.
 pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) -> String {
     let members = index - index % REPLICA_SET_SIZE..index - index % REPLICA_SET_SIZE + REPLICA_SET_SIZE;
     let client = |index: usize| {
         let part = &pool.parts[index];
-        // A brick whose server has left keeps its place, at an address where nothing can answer.
+        // A brick whose server has left the cluster keeps its position, with an address that can never respond.
         let host = format!("remote-host {}", here.address(&part.server).unwrap_or(Ipv4Addr::BROADCAST));
         let (port, export) = (format!("remote-port {}", part.port), format!("remote-subvolume {}", export_name(part)));
         tcp_translator(
@@ -123,7 +126,8 @@ pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
     replica_set(here, pool, index, &options) + &translator("glustershd", "debug/io-stats", &set_name(index), &[])
 }
 
-/// Lookups ask every set, because files stay where they are when the pool grows. `close` waits for the writes before it.
+/// Renders the volfile for mounting the pool. Lookups query every replica set, because files are not moved when the pool grows.
+/// `close` waits for earlier writes.
 pub fn mount(here: Context<'_>, pool: &Pool) -> String {
     let sets = (0..pool.parts.len()).step_by(REPLICA_SET_SIZE);
     let above = [

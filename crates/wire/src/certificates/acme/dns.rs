@@ -13,11 +13,11 @@ use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
 };
 
-/// TCP connections at a time, and how long each may last.
+/// The maximum number of concurrent TCP connections.
 const MAX_CONNECTIONS: usize = 32;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Port 53 of one address. Questions wait in the sockets until it serves.
+/// A DNS server on port 53 of one address. Queries queue in its sockets until [`Self::serve`] is called.
 pub struct Responder {
     name: String,
     udp: UdpSocket,
@@ -31,7 +31,7 @@ impl Responder {
         Ok(Self { name: format!("_acme-challenge.{}.", host.trim_start_matches("*.")), udp, tcp })
     }
 
-    /// Answers until it is dropped.
+    /// Answers queries with `proof` until the future is dropped.
     pub async fn serve(&self, proof: &str) -> Infallible {
         let streams = join_all((0..MAX_CONNECTIONS).map(|_| self.serve_tcp(proof)));
         tokio::join!(self.serve_udp(proof), streams);
@@ -63,7 +63,8 @@ impl Responder {
     }
 }
 
-/// Resolvers mix the case of a name, and expect it back as they wrote it.
+/// Builds the reply to one DNS query. The name is echoed unchanged, because resolvers randomise its case and expect the same case
+/// back.
 fn answer(question: &[u8], name: &str, proof: &str) -> Option<Vec<u8>> {
     let asked = Message::from_vec(question).ok().filter(|asked| asked.metadata.message_type == MessageType::Query)?;
     let query = asked.queries.first()?;

@@ -1,4 +1,4 @@
-//! Orders certificates from a CA that speaks ACME (RFC 8555).
+//! Orders certificates from a CA through ACME (RFC 8555).
 
 mod dns;
 mod renewal;
@@ -61,15 +61,16 @@ impl Account {
         Ok(Self { inner: opened.map_err(|error| transport.failure(to_api_error(error)))?, transport })
     }
 
-    /// What the answer to an HTTP-01 challenge ends with.
+    /// Returns the account key's thumbprint, which ends the response to every HTTP-01 challenge.
     pub fn thumbprint(&self) -> &str {
         self.inner.key_thumbprint()
     }
 
-    /// Gets a certificate chain and its new key, both PEM. With `dns`, the challenge is answered on port 53 of that address; without it,
-    /// web servers must answer by the thumbprint already. `replaces` is the chain that the new one succeeds.
+    /// Orders a certificate, and returns the chain and its new key in PEM. With `dns`, a DNS-01 challenge is answered on port 53
+    /// of that address. Without it, web servers must already answer HTTP-01 challenges with the thumbprint. `replaces` is the
+    /// chain that is being renewed.
     ///
-    /// Fails as "not found" when the CA does not know the account any more.
+    /// Fails with "not found" if the account no longer exists at the CA.
     pub async fn order(&self, host: &str, dns: Option<IpAddr>, replaces: Option<&str>) -> Result<(String, String), Failure> {
         let issued = async {
             let mut order = self.new_order(host, replaces).await?;
@@ -140,7 +141,8 @@ impl Account {
     }
 }
 
-/// Asks the CA to validate. Gives the text that DNS would have to answer; None if the name is proved already.
+/// Asks the CA to validate the challenge. Returns the TXT value for a DNS-01 challenge, or `None` if the name is already
+/// authorised.
 async fn start_challenge(order: &mut Order, kind: ChallengeType) -> Result<Option<String>> {
     let mut all = order.authorizations();
     let first = all.next().await.transpose().map_err(to_api_error)?;
@@ -150,7 +152,7 @@ async fn start_challenge(order: &mut Order, kind: ChallengeType) -> Result<Optio
     Ok(Some(challenge.key_authorization().dns_value()))
 }
 
-/// What the CA saw when it tried the challenge.
+/// Returns the CA's error message for a failed challenge.
 async fn challenge_error(order: &mut Order) -> Option<String> {
     let mut all = order.authorizations();
     let mut first = all.next().await?.ok()?;

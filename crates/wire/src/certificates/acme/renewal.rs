@@ -18,7 +18,7 @@ pub struct RenewalInfo {
     pub window: RenewalWindow,
     /// The URL of a page that gives the reason.
     pub explanation: Option<String>,
-    /// When the CA wants to be asked again.
+    /// How long to wait before querying the CA again.
     pub retry_after: Option<Span>,
 }
 

@@ -1,4 +1,4 @@
-//! The HTTP client for a CA. It honours `Retry-After`, and reports rate limits and outages as what they are.
+//! The HTTP client for a CA. It honours `Retry-After`, and distinguishes rate limits and outages from rejections.
 
 use super::Failure;
 use crate::web_request;
@@ -23,7 +23,7 @@ const RETRIES_MAX: u32 = 3;
 /// Longest `Retry-After` that a request waits for. A longer one fails the order, so that the orders of other hosts go on.
 const RETRY_WAIT_MAX: Span = Span::seconds(30);
 
-/// The CA is unreachable, overloaded or limits the rate. It has not judged the content of the request.
+/// The CA is unreachable, overloaded or rate limiting. It has not evaluated the request.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unavailable(String);

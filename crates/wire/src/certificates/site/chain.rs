@@ -1,4 +1,5 @@
-//! Puts certificates into the order in which a server sends them, and finds what engines or clients would object to.
+//! Sorts certificates into the order in which a server sends them, and detects problems that Nginx, HAProxy or clients would
+//! reject.
 
 use super::{
     CertificateFile, der,
@@ -14,9 +15,9 @@ use x509_parser::{
     x509::X509Name,
 };
 
-/// Most certificates in a chain. Public chains have up to five.
+/// The maximum number of certificates in a chain. Public chains have up to five.
 const CHAIN_MAX: usize = 16;
-/// Most host names of a certificate that a message lists.
+/// The maximum number of a certificate's host names that a message lists.
 const NAMES_MAX: usize = 5;
 /// Signature and digest algorithms that OpenSSL refuses in a chain, except in a self-signed certificate.
 const WEAK_SIGNATURES: [(&str, &str); 6] = [
@@ -32,7 +33,7 @@ const WEAK_SIGNATURES: [(&str, &str); 6] = [
 pub struct Certificate<'a> {
     parsed: X509Certificate<'a>,
     key: PublicKey<'a>,
-    /// Names are compared as lower-case text, because a CA may encode the same name with different string types.
+    /// The subject in lower case. Names are compared as text, because a CA may encode the same name with different string types.
     subject: String,
     issuer: String,
 }
@@ -53,7 +54,7 @@ impl<'a> Certificate<'a> {
         title(self.parsed.subject())
     }
 
-    /// Whether the names and the key identifiers say that this certificate signed `other`.
+    /// Whether this certificate is the issuer of `other`, judging by names and key identifiers. The signature is not verified.
     fn is_issuer_of(&self, other: &Self) -> bool {
         if self.subject != other.issuer {
             return false;
@@ -73,7 +74,7 @@ impl<'a> Certificate<'a> {
         self.is_issuer_of(self)
     }
 
-    /// Whether the two differ only as a certificate and its renewal do.
+    /// Whether the two certificates have the same subject, issuer and key, as a certificate and its renewal do.
     fn is_version_of(&self, other: &Self) -> bool {
         self.subject == other.subject
             && self.issuer == other.issuer
@@ -94,7 +95,7 @@ impl<'a> Certificate<'a> {
         names.value.general_names.iter().filter_map(text).collect()
     }
 
-    /// A wildcard stands for exactly one label (RFC 9525, 6.3).
+    /// Whether the certificate is valid for this host name. A wildcard matches exactly one label (RFC 9525, 6.3).
     pub fn covers(&self, host: &str) -> bool {
         let host = host.to_ascii_lowercase();
         let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
@@ -147,7 +148,7 @@ fn parse_all(contents: &CertificateFile) -> Result<Vec<Certificate<'_>>> {
         .collect()
 }
 
-/// Refuses a text that has no certificate, or a damaged one.
+/// Returns an error if the text has no certificate, or a damaged one.
 pub fn check_certificates(certificates: &str) -> Result<()> {
     parse_all(&read(certificates)?).map(drop)
 }
@@ -158,9 +159,10 @@ pub fn has_certificate_for(certificates: &str, key: &str) -> bool {
     contents.certificates.iter().filter_map(|der| Certificate::parse(der)).any(|one| key.fits(&one.key))
 }
 
-/// The chain that a server sends with this key, as PEM: the key's certificate, and then each issuer. Other certificates are left out.
+/// Returns the PEM chain that a server sends with this key: the key's certificate, then each issuer. Other certificates are left
+/// out.
 ///
-/// It refuses what Nginx and HAProxy would not load, or could not complete a handshake with.
+/// Fails if Nginx and HAProxy would not load the chain, or could not complete a handshake with it.
 pub fn chain_for(certificates: &str, key: &str) -> Result<String> {
     let contents = read(certificates)?;
     let (all, key) = (parse_all(&contents)?, read_key(key)?);
@@ -215,9 +217,11 @@ fn check_strength(chain: &[&Certificate<'_>]) -> Result<()> {
     Ok(())
 }
 
-/// The reasons for which clients may refuse a chain from [`chain_for`], a sentence each. `given` has the certificates it was made of.
+/// Returns one warning for each reason why clients may reject a chain from [`chain_for`]. `given` holds the certificates that the
+/// chain was built from.
 ///
-/// None of them is a refusal: a CDN in front may ask for another name, and clients of a private CA may have the issuer.
+/// These are not errors, because a CDN in front may request another name, and clients of a private CA may already have the
+/// issuer.
 pub fn warnings(chain: &str, given: &str, host: Option<&str>, now: Timestamp) -> Vec<String> {
     let (Ok(contents), Ok(given)) = (read(chain), read(given)) else { return Vec::new() };
     let (chain, given) = (parse_all(&contents).unwrap_or_default(), parse_all(&given).unwrap_or_default());
@@ -247,8 +251,8 @@ fn host_mismatch_warning(leaf: &Certificate<'_>, host: &str) -> Option<String> {
     Some(sanitise_message(format!("{host} is not among the certificate's alternative names ({listed}): browsers will refuse it")))
 }
 
-/// A chain normally ends below a root that clients have. It is incomplete if it has no issuer at all, or if it does not reach the CA
-/// certificates that came with it.
+/// Returns a warning if the chain is incomplete: it has no issuer at all, or does not reach the CA certificates that came with
+/// it. A missing root is normal, because clients have it.
 fn missing_issuer(chain: &[Certificate<'_>], given: &[Certificate<'_>]) -> Option<String> {
     let last = chain.last().filter(|_| !chain.iter().any(Certificate::is_self_signed))?;
     let has_gap = given.iter().any(|one| one.parsed.is_ca() && !chain.iter().any(|known| known.subject == one.subject));

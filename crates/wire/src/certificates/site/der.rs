@@ -1,4 +1,4 @@
-//! The outline of DER values, and their PEM form.
+//! Minimal parsing of the structure of DER values, and their PEM encoding.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use x509_parser::asn1_rs::{Any, FromBer as _, Oid};

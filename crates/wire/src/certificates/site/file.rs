@@ -1,4 +1,4 @@
-//! Finds the certificates and the private key in a file, and says what the file is if it has none.
+//! Finds the certificates and the private key in a file. If there are none, the error identifies the file's actual type.
 
 use super::{
     der::{self, BIT_STRING, Element, FIELD_0, INTEGER, OCTET_STRING, OID, SEQUENCE},
@@ -10,7 +10,7 @@ use x509_parser::{
     certification_request::X509CertificationRequest, prelude::FromDer as _, revocation_list::CertificateRevocationList,
 };
 
-/// Most certificates in one file. A bundle of all public roots has about 150.
+/// The maximum number of certificates in one file. A bundle of all public roots has about 150.
 const CERTIFICATES_MAX: usize = 500;
 
 /// Something that users mistake for a certificate or a usable key.
@@ -27,7 +27,7 @@ enum Unusable {
 }
 
 impl Unusable {
-    /// What the file is, and how to get a usable one.
+    /// Returns a description of the file, and a hint on how to get a usable one.
     const fn explain(self) -> (&'static str, &'static str) {
         match self {
             Self::EncryptedKey => {
@@ -62,7 +62,7 @@ impl Unusable {
     }
 }
 
-/// What one file contains. Errors name the file, and never quote it.
+/// The certificates and private keys found in one file. Errors name the file, and never quote its content.
 pub struct CertificateFile {
     name: String,
     /// The certificates in DER, each once. They are parsed when a chain is built.
@@ -114,7 +114,7 @@ impl CertificateFile {
         Ok(())
     }
 
-    /// Adds a PEM block, given from its label on. Parameters and unknown blocks are skipped.
+    /// Adds a PEM block. `block` starts at the label, after `BEGIN `. Parameters and unknown blocks are skipped.
     fn add_block(&mut self, block: &str) -> Result<()> {
         let end = block.find(|c: char| !(c.is_ascii_uppercase() || c.is_ascii_digit() || c == ' ')).unwrap_or(block.len());
         let (label, rest) = (block[..end].trim_end(), &block[end..]);
@@ -168,7 +168,7 @@ impl CertificateFile {
         Ok(())
     }
 
-    /// Whether it has a private key, even one that is encrypted.
+    /// Whether the file has a private key, even an encrypted one.
     pub fn has_key(&self) -> bool {
         !self.keys.is_empty() || self.unusable.contains(&Unusable::EncryptedKey)
     }
@@ -178,7 +178,7 @@ impl CertificateFile {
         Error::usage(format!("{} {is}", self.name)).hint(hint)
     }
 
-    /// Refuses a file without certificates.
+    /// Returns an error if the file has no certificates.
     pub(super) fn require_certificates(&self) -> Result<()> {
         let name = &self.name;
         match self.unusable.iter().find(|what| **what != Unusable::EncryptedKey) {
@@ -209,7 +209,7 @@ impl CertificateFile {
         })
     }
 
-    /// The certificates and the private key as PEM. It must have one or the other.
+    /// Returns the certificates and the private key as PEM. Fails if the file has neither.
     pub fn pem(&self) -> Result<String> {
         match self.unusable.first() {
             _ if self.has_key() => Ok(self.certificates().unwrap_or_default() + &self.key()?),
@@ -241,7 +241,7 @@ pub fn split_certificates_and_key(
     Ok((certificate.certificates()? + &key.certificates().unwrap_or_default(), Some(key.key()?)))
 }
 
-/// A DER value, told by its structure. PEM labels are not reliable.
+/// A DER value, classified by its structure because PEM labels are not reliable.
 enum Value<'a> {
     Certificates(Vec<&'a [u8]>),
     Key(PrivateKey),

@@ -1,6 +1,6 @@
-//! Private keys, and the key types that Nginx and HAProxy serve.
+//! Private keys, and the key types that Nginx and HAProxy support.
 //!
-//! The engines use OpenSSL, which signs with more key types than ring does. Keys are therefore compared by their public parts.
+//! Both use OpenSSL, which signs with more key types than `ring` does. Keys are therefore compared by their public parts.
 
 use super::der::{self, BIT_STRING, Element, FIELD_1, INTEGER, OCTET_STRING, SEQUENCE};
 use ring::signature::{
@@ -27,9 +27,10 @@ const OTHER_CURVES: [(&str, &str); 6] = [
     ("1.3.36.3.3.2.8.1.1.13", "brainpoolP512r1"),
 ];
 
-/// OpenSSL's security level 2 asks for 2048 bits, and accepts the slightly shorter moduli that some generators produce.
+/// The minimum RSA key size. OpenSSL's security level 2 requires 2048 bits, but accepts the slightly shorter moduli that some
+/// generators produce.
 const RSA_BITS_MIN: u64 = 2040;
-/// OpenSSL verifies no signature of a larger key.
+/// The maximum RSA key size for which OpenSSL verifies signatures.
 const RSA_BITS_MAX: u64 = 16_384;
 /// The start of an Ed25519 key in version 1 of PKCS#8 (RFC 8410, 7). OpenSSL 3.0 cannot read version 2.
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
@@ -56,13 +57,14 @@ impl<'a> PublicKey<'a> {
         Some(BigUint::from_bytes_be(key.children().first()?.content))
     }
 
-    /// Describes an RSA key that is too small for the engines, whether it is the site's or a CA's.
+    /// Returns a description of the key if it is an RSA key that is too small for Nginx and HAProxy. This applies to both site
+    /// and CA keys.
     pub fn too_small(&self) -> Option<String> {
         let bits = self.modulus()?.bits();
         (bits < RSA_BITS_MIN).then(|| format!("an RSA key of {bits} bits, which is too small: Nginx and HAProxy need 2048"))
     }
 
-    /// Describes a key that the engines cannot serve a site with.
+    /// Returns a description of the key if Nginx and HAProxy cannot serve a site with it.
     pub fn unsupported(&self) -> Option<String> {
         let kind = match (self.algorithm.as_str(), self.curve.as_deref()) {
             (RSA | RSA_PSS, _) => match self.modulus()?.bits() {
@@ -85,7 +87,7 @@ impl<'a> PublicKey<'a> {
 /// An unencrypted private key in PKCS#1, SEC1 or PKCS#8 form.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateKey {
-    /// The key with the label that fits its form.
+    /// The key in PEM, with the label that matches its form.
     pub pem: String,
     parts: Parts,
 }
@@ -134,10 +136,10 @@ impl PrivateKey {
         Some(Self { pem: der::pem("PRIVATE KEY", &encoded), parts })
     }
 
-    /// Whether this key belongs to a public key.
+    /// Whether this private key belongs to a public key.
     ///
-    /// The public part of an Ed448 key, and of a P-521 key that omits it, cannot be computed here. Such a key fits every public key of
-    /// its type, and the engine makes the exact comparison when it checks its configuration.
+    /// The public part of an Ed448 key, and of a P-521 key that omits it, cannot be computed here. Such a key matches every
+    /// public key of its type, and Nginx or HAProxy makes the exact comparison when it checks its configuration.
     pub fn fits(&self, public: &PublicKey<'_>) -> bool {
         match &self.parts {
             Parts::Rsa(modulus) => public.modulus().as_ref() == Some(modulus),
@@ -151,7 +153,7 @@ impl PrivateKey {
 /// Parses an `RSAPrivateKey` (RFC 8017, A.1.2). Its primes must divide its modulus.
 fn rsa(key: Element<'_>) -> Option<Parts> {
     let [_, modulus, _, _, p, q, _, _, _, ..] = key.children()[..] else { return None };
-    // The limit keeps the divisions short.
+    // The size limit keeps the divisions fast.
     let number = |field: Element<'_>| {
         (field.tag == INTEGER && field.content.len() as u64 <= RSA_BITS_MAX).then(|| BigUint::from_bytes_be(field.content))
     };

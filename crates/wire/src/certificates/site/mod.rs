@@ -19,10 +19,10 @@ use rcgen::{KeyPair, SanType};
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use std::time::Duration;
 
-/// Browsers take no certificate for longer (Apple's limit for those that no public authority has signed).
+/// The validity of a self-signed certificate. It is Apple's limit for certificates that no public CA has signed.
 const SELF_SIGNED_VALIDITY: Duration = Duration::from_secs(825 * 86_400);
 
-/// A certificate for this host name that proves nothing, and its key: both PEM.
+/// Creates a self-signed certificate for this host name, and returns it with its key, both in PEM.
 pub fn self_signed(host: &str) -> Result<(String, String)> {
     let failed = |error: rcgen::Error| Error::failed(format!("cannot make a certificate for {host}: {error}"));
     let key = KeyPair::generate().map_err(failed)?;
@@ -36,22 +36,23 @@ fn first_certificate(chain: &str) -> Option<CertificateDer<'static>> {
     CertificateDer::from_pem_slice(chain.as_bytes()).ok()
 }
 
-/// When the first certificate of a chain in PEM expires. None: it is no certificate.
+/// Returns the expiry time of the first certificate in a PEM chain, or `None` if it cannot be parsed.
 pub fn expiry(chain: &str) -> Option<Timestamp> {
     Some(Certificate::parse(&first_certificate(chain)?)?.expires())
 }
 
-/// Whether clients accept the first certificate of a chain in PEM for a host name, which may be a wildcard. Only names are looked at.
+/// Whether the first certificate in a PEM chain is valid for a host name, which may be a wildcard. Only the names are checked.
 pub fn covers(chain: &str, host: &str) -> bool {
     first_certificate(chain).is_some_and(|first| Certificate::parse(&first).is_some_and(|certificate| certificate.covers(host)))
 }
 
-/// Only the certificates of a text, as PEM. Users keep the key in the same file, and certificates are not secret.
+/// Extracts only the certificates from a text, as PEM. Users keep the key in the same file, and the key is secret while the
+/// certificates are not.
 pub fn certificates(text: &str) -> String {
     CertificateFile::read(text.as_bytes(), "the certificate").and_then(|contents| contents.certificates()).unwrap_or_default()
 }
 
-/// Refuses a chain and a key, both PEM, that a server cannot use as they are. [`chain_for`] also accepts a chain in another order.
+/// Returns an error if a server cannot use this PEM chain and key unchanged. [`chain_for`] also accepts a chain in another order.
 pub fn check_pair(certificate: &str, key: &str) -> Result<()> {
     if first_certificate(&chain_for(certificate, key)?) != first_certificate(certificate) {
         return Err(Error::usage("the certificates are in the wrong order: the one that the key belongs to must be first"));

@@ -1,4 +1,4 @@
-//! Certificates and keys that the `openssl` program makes, in the forms in which users have them.
+//! Tests with certificates and keys from the `openssl` program, in the formats that users have.
 
 use super::*;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -8,7 +8,8 @@ const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1";
 const SITE: &str = "-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:a.example";
 const DAY: u64 = 86_400_000;
 
-/// A folder with the CA `root`, its intermediate `mid`, and that one's certificate `site`, each as `.crt` and `.key`.
+/// A directory with the CA `root`, its intermediate `mid`, and the certificate `site` that `mid` issued, each as `.crt` and
+/// `.key`.
 struct Pki(tempfile::TempDir);
 
 impl Pki {
@@ -41,7 +42,7 @@ impl Pki {
     }
 }
 
-/// The chain and the key that two files give.
+/// Imports a certificate file and an optional key file, and returns the chain and the key.
 fn import(certificate: &[u8], key: Option<&[u8]>) -> Result<(String, String)> {
     let key = key.map(|key| CertificateFile::read(key, "K")).transpose()?;
     let (certificates, key) = split_certificates_and_key(&CertificateFile::read(certificate, "C")?, key.as_ref())?;

@@ -1,4 +1,4 @@
-//! TLS 1.3 among ourselves: who is trusted, and what a refusal means in words.
+//! TLS 1.3 within the cluster: the trust configuration, and readable errors for failed handshakes.
 
 use crate::identity::{Identity, Principal};
 use api::{Error, Name, Result, Timestamp};
@@ -20,23 +20,23 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest as _, Sha256};
 use std::{error::Error as StdError, io, net::SocketAddr, sync::Arc, time::Duration};
 
-/// A server to connect to, and how.
+/// The address and TLS settings of a server to connect to.
 pub(crate) struct Remote {
     pub address: SocketAddr,
     pub config: Arc<ClientConfig>,
     own: Option<ClientCertificate>,
-    /// How long a refused connection is tried again.
+    /// How long refused connections are retried.
     pub retry_for: Duration,
 }
 
-/// What a client knows of its own certificate.
+/// The subject and expiry of the client's own certificate.
 struct ClientCertificate {
     principal: Principal,
     expires: Timestamp,
 }
 
 impl Remote {
-    /// A server of our cluster; this very one if a name is given.
+    /// Connects with a client certificate and accepts any server of the cluster, or only the server `expect` if it is set.
     pub fn new(address: SocketAddr, identity: &Identity, expect: Option<Name>) -> Result<Self> {
         let trust = Trust::Authority(roots(identity.authority_der()?)?);
         let config = client(Verifier { trust, expect })?
@@ -46,13 +46,14 @@ impl Remote {
         Ok(Self { address, config: without_resumption(config), own: Some(own), retry_for: Duration::ZERO })
     }
 
-    /// A server whose authority has this fingerprint; we have no certificate yet.
+    /// Connects without a client certificate, and accepts a server whose CA has this fingerprint.
     pub fn pinned(address: SocketAddr, fingerprint: &str) -> Result<Self> {
         let config = client(Verifier { trust: Trust::Fingerprint(fingerprint.to_owned()), expect: None })?.with_no_client_auth();
         Ok(Self { address, config: without_resumption(config), own: None, retry_for: Duration::ZERO })
     }
 
-    /// An expired certificate is refused by everybody: say so before asking.
+    /// Fails if the client's own certificate has expired. Every server would reject it, so the error is reported before
+    /// connecting.
     pub fn check_not_expired(&self) -> Result<()> {
         match &self.own {
             Some(own) if own.expires.0 <= env::now_millis() => Err(own.expired()),
@@ -73,8 +74,8 @@ impl ClientCertificate {
     }
 }
 
-/// What the servers of [`crate::server`] speak: our certificate with the authority's behind it (a joining server pins that
-/// one); a client certificate is wanted, not needed, and a bad one is refused.
+/// Returns the TLS configuration for the servers of [`crate::server`]. They send the CA's certificate after their own, because a
+/// joining server pins it. A client certificate is optional, but an invalid one is rejected.
 pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>> {
     let authority = identity.authority_der()?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(authority.clone())?, provider())
@@ -87,7 +88,7 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>> {
         .with_client_cert_verifier(verifier)
         .with_single_cert(vec![identity.certificate_der()?, authority], identity.key_der()?)
         .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
-    // A resumed session would skip the look at the client's certificate, which may have expired meanwhile.
+    // A resumed session would skip verifying the client's certificate, which may have expired since.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
@@ -105,7 +106,7 @@ fn client(verifier: Verifier) -> Result<WantsClientCertificate> {
 
 fn without_resumption(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.resumption = Resumption::disabled();
-    // The names of servers are in their certificates; addresses tell an onlooker nothing new, but nobody needs them.
+    // SNI is not needed, because servers are identified by the names in their certificates.
     config.enable_sni = false;
     Arc::new(config)
 }
@@ -120,7 +121,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The house's clock for rustls.
+/// Gives rustls the time from `base::env`.
 #[derive(Debug)]
 struct Clock;
 
@@ -130,7 +131,7 @@ impl TimeProvider for Clock {
     }
 }
 
-/// Accepts a server by its authority and its name in the certificate's subject, wherever it was reached.
+/// Verifies a server by its CA and by the name in its certificate's subject, regardless of its address.
 #[derive(Debug)]
 struct Verifier {
     trust: Trust,
@@ -144,7 +145,7 @@ enum Trust {
     Fingerprint(String),
 }
 
-/// The server is a member, but not the one that was asked for.
+/// The server belongs to the cluster, but is not the expected one.
 #[derive(Debug, thiserror::Error)]
 #[error("it is {is}, not server {expected}")]
 struct WrongServer {
@@ -219,7 +220,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// What a failed read, write or handshake means if TLS is the reason.
+/// Returns a user-facing error for a failed read, write or handshake, if TLS was the cause.
 pub(crate) fn explain_io(error: &(dyn StdError + 'static), remote: &Remote) -> Option<Error> {
     let address = remote.address;
     Some(match find_tls(error)? {
@@ -282,7 +283,7 @@ pub(crate) fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a ru
     None
 }
 
-/// A time as people read it.
+/// Formats a time for error messages, in UTC and to the minute.
 pub(crate) fn format_time(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(millis).map_or_else(|_| "?".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M UTC").to_string())

@@ -1,4 +1,4 @@
-//! Expiry, with certificates that have ended already.
+//! Tests of the errors for expired certificates and other TLS failures.
 
 use super::*;
 use crate::{
@@ -36,11 +36,11 @@ async fn serve(identity: Identity) -> (SocketAddr, Scope) {
 async fn the_client_reports_its_own_certificate_when_the_server_rejects_it() {
     let authority = Authority::create("test").unwrap();
     let (address, scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
-    // Many times: the refusal arrives after the request has been sent and must not get lost in a reset connection.
+    // Repeat to catch a race: the rejection arrives after the request was sent, and must not be lost in a connection reset.
     for _ in 0..20 {
         let mut remote = Remote::new(address, &server_identity(&authority, "s2", EXPIRED_AT), None).unwrap();
         assert!(remote.check_not_expired().is_err());
-        // As if our clock were behind.
+        // Simulate a client whose clock is behind, so that it still connects.
         remote.clock_is_behind();
         let client = Client::new(crate::client::Endpoint::Tls(remote));
         let error = client.send::<_, String>(http::Method::POST, "/who", &"x".repeat(3 << 20)).await.unwrap_err();

@@ -1,6 +1,7 @@
-//! Decides which backends a server takes out of its routes and names while the manager is unreachable. Pure.
+//! Decides which backends a server removes from its routes and DNS answers while the manager is unreachable. It does no I/O.
 //!
-//! The assignment stays as the manager sent it. A [`Withheld`] set is subtracted from it, so a backend is back as soon as it leaves the set.
+//! The assignment stays as the manager sent it. A [`Withheld`] set is subtracted from it, so a backend returns as soon as it
+//! leaves the set.
 
 use api::{
     assignment::{Assignment, NameTable, Route},
@@ -14,47 +15,49 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How long an answer of another server counts as current. It is a little longer than the period of the status requests.
+/// How long another server's response counts as current. It is slightly longer than the interval between status requests.
 pub const STATUS_TTL: Duration = Duration::from_millis(1250);
-/// Unanswered probes in a row after which a server is unreachable. One lost packet removes nothing.
+/// The number of consecutive unanswered probes after which a server is unreachable. A single lost packet therefore removes no
+/// backend.
 const MISSES_MAX: u8 = 2;
-/// Answered probes in a row after which a server is back without a word from its agent. An agent that runs reports sooner, so
-/// instances that are still starting after a reboot get no traffic.
+/// The number of consecutive answered probes after which a server counts as back, even without a status from its agent. A running
+/// agent reports sooner, so instances that are still starting after a reboot get no traffic.
 const ANSWERS_MIN: u8 = 3;
-/// How long another server must answer before an isolated server trusts its own view again. After a repair the first answer comes
-/// before the others, whose servers are not dead.
+/// How long another server must respond before this server stops treating itself as isolated. When a partition heals, one server
+/// responds first, and the others must not be declared dead meanwhile.
 const ISOLATION_ENDS_AFTER: Duration = Duration::from_secs(3);
 
-/// An agent's statement about its instances.
+/// An agent's report to other agents of which of its instances are ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
     /// All addresses of the instances that run and are healthy.
     pub serving: BTreeSet<Ipv4Addr>,
-    /// DNS names for which no instance in the host's network serves. Such instances share the server's address.
+    /// The DNS names that have no ready host-network instance on this server. They are listed by name, because such instances
+    /// share the server's address.
     pub stopped_host_names: BTreeSet<String>,
 }
 
-/// What one other server has answered during an outage.
+/// The probe results and the last status of one other server during a manager outage.
 #[derive(Clone, Debug, Default)]
 pub struct PeerRecord {
     status: Option<(Status, Instant)>,
-    /// The last answer of its agent or its kernel.
+    /// When the server's agent or kernel last responded.
     answered: Option<Instant>,
-    /// The first answer since it was last unreachable.
+    /// When the server first responded after it was last unreachable.
     answering_since: Option<Instant>,
     answers: u8,
     misses: u8,
 }
 
 impl PeerRecord {
-    /// Records a status from its agent.
+    /// Records a status that the server's agent has sent.
     pub fn record_status(&mut self, status: Status, now: Instant) {
         self.record_probe(true, now);
         (self.status, self.answers) = (Some((status, now)), 0);
     }
 
-    /// Records the outcome of a probe of its container network.
+    /// Records the outcome of a probe of the server's container network.
     pub fn record_probe(&mut self, answered: bool, now: Instant) {
         if answered {
             (self.answered, self.answers, self.misses) = (Some(now), self.answers.saturating_add(1), 0);
@@ -65,12 +68,12 @@ impl PeerRecord {
         }
     }
 
-    /// When its last status stops being current.
+    /// Returns when the server's last status expires.
     pub fn status_expiry(&self) -> Option<Instant> {
         self.status.as_ref().map(|(_, at)| *at + STATUS_TTL)
     }
 
-    /// Whether it answers now, and has done so for at least this long.
+    /// Whether the server is responding now and has done so for at least `length`.
     fn has_answered_for(&self, length: Duration, now: Instant) -> bool {
         self.answered.is_some_and(|at| now < at + STATUS_TTL) && self.answering_since.is_some_and(|since| since + length <= now)
     }
@@ -88,24 +91,25 @@ impl PeerRecord {
 #[derive(Clone, Copy)]
 enum Evidence<'a> {
     Status(&'a Status),
-    /// The machine answers and its agent does not, so its containers still run.
+    /// The machine responds but its agent does not, so its containers are assumed to be still running.
     MachineOnly,
     Silent,
     Undecided,
 }
 
-/// A backend's address. An instance in the host's network also has its DNS name here, because it shares the address with others.
+/// Identifies a backend by its address. A host-network instance also has its DNS name in the key, because it shares the address
+/// with others.
 pub type BackendKey = (Ipv4Addr, Option<String>);
 
-/// A backend of an assignment.
+/// The location of one backend in an assignment.
 pub struct BackendLocation<'a> {
-    /// The server that has it.
+    /// The server on which the backend runs.
     pub server: &'a Name,
-    /// The address is known to be an instance's, so that server's [`Status`] lists it while it serves.
+    /// Whether the address is known to belong to an instance, so that its server's [`Status`] lists it while it is ready.
     is_instance: bool,
 }
 
-/// Every backend in an assignment's routes and names whose server is known.
+/// Returns the location of every backend in an assignment's routes and DNS names whose server is known.
 pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'_>> {
     let (network, table) = (&assignment.network, &assignment.names);
     let peers = network.peers.iter().map(|peer| (&peer.name, peer.underlay, peer.subnet));
@@ -139,20 +143,21 @@ pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'
     located
 }
 
-/// The backends that this server has taken out by itself.
+/// The backends that this server has removed on its own during a manager outage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Withheld {
-    /// Backends whose own agent says that they do not serve.
+    /// The backends that their own agent reports as not ready.
     pub stopped: BTreeSet<BackendKey>,
-    /// Backends on servers that do not answer.
+    /// The backends on servers that do not respond.
     pub unreachable: BTreeSet<BackendKey>,
-    /// No other server answers, so the fault may be this server's. A list then keeps its unreachable backends if it has no others.
+    /// Whether no other server responds, in which case the fault may be on this server. A route or DNS name then keeps its
+    /// unreachable backends if it has no others.
     pub isolated: bool,
 }
 
 impl Withheld {
-    /// The set that follows this one, given this server's own status and the answers of the others.
+    /// Computes the next set of withheld backends from this one, this server's own status and the other servers' responses.
     pub fn next(&self, assignment: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
         let mut next = Self::default();
         for (key, BackendLocation { server, is_instance }) in locate(assignment) {
@@ -178,7 +183,8 @@ impl Withheld {
         next
     }
 
-    /// Drops the backends that `earlier` does not withhold. Once the manager is back, only the manager takes out further ones.
+    /// Drops the backends that `earlier` does not withhold, so that the set can only shrink. Once the manager is back, only the
+    /// manager removes further backends.
     pub fn limit_to(&mut self, earlier: &Self) {
         let was_withheld = |key: &BackendKey| earlier.stopped.contains(key) || earlier.unreachable.contains(key);
         self.stopped.retain(was_withheld);
@@ -201,7 +207,8 @@ impl Withheld {
         }
     }
 
-    /// The table without the withheld backends. A name without addresses is absent, as in the manager's tables.
+    /// Returns the DNS table without the withheld backends. A name that has no addresses left is omitted, as in the manager's
+    /// tables.
     pub fn filter_names(&self, table: &NameTable) -> NameTable {
         let mut table = table.clone();
         let all = || self.stopped.iter().chain(&self.unreachable);

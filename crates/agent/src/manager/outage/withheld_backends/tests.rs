@@ -1,4 +1,4 @@
-//! Server s1 decides about the job `web`, which has one instance on each of s1, s2 and s3.
+//! Tests of which backends server s1 withholds for the job `web`, which has one instance on each of s1, s2 and s3.
 
 use super::*;
 use crate::testing::{self, name};
@@ -22,7 +22,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Port 80 leads to all instances, and port 81 only to the one on s2.
+    /// Creates a fixture in which port 80 routes to all instances, and port 81 only to the one on s2.
     fn new() -> Self {
         let route = |port, servers: &[u8]| Route {
             port,
@@ -57,7 +57,7 @@ impl Fixture {
         outcomes.iter().for_each(|answered| self.peers.entry(name(server)).or_default().record_probe(*answered, self.now));
     }
 
-    /// Decides, and returns the servers behind each port.
+    /// Recomputes the withheld set, and returns the numbers of the servers that each of the two ports routes to.
     fn ports(&mut self) -> [Vec<u8>; 2] {
         self.withheld = self.withheld.next(&self.assignment, &self.own, &self.peers, self.now);
         let mut routes = self.assignment.routes.to_vec();

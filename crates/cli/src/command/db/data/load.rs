@@ -23,11 +23,11 @@ use tokio::io;
 use tokio_util::io::SyncIoBridge;
 use wire::framing::exec::{self, CommandExit};
 
-/// Bytes of the script that may wait between the conversion and the connection.
+/// The size of the buffer between the dump conversion and the connection.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Time between two lines of progress.
+/// The time between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
-/// Words in the engines' errors that say that the dump needs more rights than its database has.
+/// Fragments of engine errors which mean that the dump needs privileges beyond its own database.
 const PERMISSION_ERRORS: [&str; 5] =
     ["permission denied", "must be superuser", "Access denied", "command denied", "only superuser"];
 
@@ -64,7 +64,7 @@ impl Read for Input {
     }
 }
 
-/// How a load ended in the instance, and the conversion's notes for the user.
+/// The exit status of a load in the instance, and the conversion's notes for the user.
 struct LoadResult {
     ended: CommandExit,
     notes: Vec<String>,
@@ -82,7 +82,7 @@ impl Database<'_> {
         Ok(String::from_utf8_lossy(&rows).into_owned())
     }
 
-    /// Asks the instance what it supports, and which locale the database has.
+    /// Queries the instance's capabilities and the database's locale.
     pub async fn facts(&self) -> Result<InstanceFacts> {
         let failure = format!("{} does not answer", self.instance);
         Ok(InstanceFacts::parse(&self.query(&InstanceFacts::query(self.engine, &self.name), &failure).await?))
@@ -104,7 +104,7 @@ impl Database<'_> {
         Ok(())
     }
 
-    /// Loads a backup that the instance has just made into a scratch database.
+    /// Verifies a backup that was just created by loading it into a scratch database.
     pub(super) async fn verify(&self, backup: File) -> Result<()> {
         let unusable =
             Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
@@ -128,7 +128,8 @@ impl Database<'_> {
         })
     }
 
-    /// The instance receives the whole script before it loads any of it, so an error of the conversion changes nothing.
+    /// Converts a dump and loads it into the instance. The instance receives the whole script before it runs any of it, so a
+    /// conversion error changes nothing.
     async fn load(&self, verb: &str, input: Input, options: Options) -> Result<LoadResult> {
         let target = self.target(options).await?;
         let stream =
@@ -147,7 +148,8 @@ impl Database<'_> {
                 ended = &mut running => {
                     let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
                     let ended = ended.map_err(|error| if verb == "restore" { error.detail(unknown) } else { error })?;
-                    // A conversion that fails closes the script, and the instance may refuse that before the error arrives here.
+                    // A failed conversion truncates the script, and the instance may reject it before the conversion's error
+                    // arrives here.
                     if notes.is_none() && ended.stderr.contains("did not arrive whole") {
                         (&mut converting).await.map_err(Error::failed)??;
                     }

@@ -1,4 +1,4 @@
-//! The data of a database: backups, restores, and its end.
+//! `roost db backup`, `restore` and `drop`: commands for the data of one database.
 
 mod load;
 
@@ -30,32 +30,35 @@ use wire::{client::Client, framing::exec};
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Write a consistent backup of a database to this machine, and check it by restoring it into a scratch database
+    /// Write a consistent backup of a database to this machine
+    ///
+    /// The backup is verified by restoring it into a scratch database.
     ///
     /// Example: roost db backup mysql1 wordpress -f wordpress.sql
     Backup {
-        /// The instance
+        /// Name of the database instance
         name: Name,
-        /// The database. Default: its only one
+        /// The database (default: the instance's only database)
         database: Option<String>,
-        /// The file; - for standard output, unchecked. Default: a new file in this directory
+        /// The output file, or - for standard output, which skips the verification (default: a new file in the current directory)
         #[arg(short, long)]
         file: Option<PathBuf>,
-        /// Leave out the check, which needs as much room on the server as the database
+        /// Skip the verification, which needs as much free space on the server as the database uses
         #[arg(long)]
         no_check: bool,
     },
-    /// Replace the content of a database with a backup or another tool's dump. A file that cannot be loaded changes nothing
+    /// Replace the contents of a database with a backup or another tool's dump
     ///
-    /// The file may be SQL or an archive of pg_dump, and may be compressed with gzip, zstd, xz or bzip2.
+    /// The file may be SQL or a pg_dump archive, and may be compressed with gzip, zstd, xz or bzip2. If it cannot be loaded,
+    /// nothing changes.
     ///
     /// Example: roost db restore mysql1 wordpress -f wordpress.sql
     Restore {
-        /// The instance
+        /// Name of the database instance
         name: Name,
-        /// The database. Default: its only one
+        /// The database (default: the instance's only database)
         database: Option<String>,
-        /// The backup; - for standard input
+        /// The backup file, or - for standard input
         #[arg(short, long)]
         file: String,
         #[command(flatten)]
@@ -67,9 +70,9 @@ pub enum Command {
     ///
     /// Example: roost db drop mysql1 shop
     Drop {
-        /// The instance
+        /// Name of the database instance
         name: Name,
-        /// The database
+        /// The database to delete
         database: String,
         #[command(flatten)]
         consent: ConfirmArgs,
@@ -78,23 +81,23 @@ pub enum Command {
 
 #[derive(Args)]
 pub struct RestoreArgs {
-    /// The database to take from a dump of several. Default: the one with the same name
+    /// The database to restore from a dump that contains several (default: the one with the same name)
     #[arg(long, value_name = "DATABASE")]
     from: Option<String>,
-    /// Keep the database's present locale and encoding instead of taking the dump's
+    /// Keep the database's current locale and encoding instead of using the dump's
     #[arg(long)]
     keep_locale: bool,
-    /// Accept a file that lacks the closing lines which its tool writes
+    /// Accept a dump that lacks the closing lines that its tool normally writes
     #[arg(long)]
     allow_incomplete: bool,
-    /// Let the dump use the administrator's rights, which reach other databases too
+    /// Load the dump with administrator privileges, which also give it access to other databases
     #[arg(long)]
     trusted: bool,
 }
 
 #[derive(Args)]
 pub struct ConfirmArgs {
-    /// Answer yes to the question
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -102,7 +105,7 @@ pub struct ConfirmArgs {
 }
 
 impl ConfirmArgs {
-    /// Does something that destroys data, if the person agrees.
+    /// Runs an operation that destroys data, after the user has confirmed it.
     async fn confirm_and_run(&self, what: &str, work: impl Future<Output = Result<()>>) -> Result<u8> {
         if self.change.dry_run {
             return print_planned_action(what);
@@ -117,7 +120,7 @@ impl ConfirmArgs {
     }
 }
 
-/// Ends work on Ctrl-C in such a way that it cleans up.
+/// Runs `work` until it finishes or the user presses Ctrl-C. On Ctrl-C the future is dropped, so its clean-up still runs.
 async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let mut interrupt = Interrupt::listen()?;
     tokio::select! {
@@ -134,7 +137,7 @@ pub struct Database<'a> {
     pub name: String,
 }
 
-/// Runs a command about data.
+/// Runs `roost db backup`, `restore` or `drop`.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Backup { name, database, file, no_check } => {
@@ -164,7 +167,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// Refuses an instance that is stopped.
+/// Fails if the instance is stopped.
 pub fn require_running(instance: &Name, spec: &Db) -> Result<()> {
     if spec.stopped {
         return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
@@ -197,7 +200,7 @@ impl<'a> Database<'a> {
         self.run("dump", io::empty(), to).await?.success_or(Error::failed(format!("the backup of {} failed", self.name)))
     }
 
-    /// Writes a backup. The file gets its name when it is whole, on the disk, and checked.
+    /// Writes a backup. The file gets its final name only after it is complete, synced to disk and, with `check`, verified.
     pub async fn back_up(&self, file: Option<PathBuf>, check: bool) -> Result<()> {
         let file = file.unwrap_or_else(|| self.default_file_name());
         if file.metadata().is_ok_and(|there| !there.is_file()) {
@@ -224,7 +227,8 @@ impl<'a> Database<'a> {
         format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
     }
 
-    /// The data goes first: should this be cut off, the database is still listed, and the command can be repeated.
+    /// Drops the data first and then removes the database from the spec. If this is interrupted, the database is still listed and
+    /// the command can be repeated.
     async fn delete(&self) -> Result<()> {
         self.run("drop", io::empty(), io::sink()).await?.success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
         let forget = |spec: &mut Db| {

@@ -1,4 +1,4 @@
-//! Hints for command lines that users remember from Docker Swarm, kubectl, Nomad and Incus.
+//! Suggests the equivalent Roost command when a user types a command of Docker Swarm, kubectl, Nomad or Incus.
 //!
 //! A hint is shown only after a command has failed, so an entry here never changes what a valid command does.
 
@@ -33,12 +33,12 @@ const CONTEXTS: &str = "to list clusters: roost context list; to choose one: roo
 const LIMITS: &str = "to change the limits of a container: roost set <container> --memory 512M";
 const NO_FILES: &str = "Roost reads no Compose, Kubernetes or Nomad files; for each service: roost job add <image> <count>";
 
-/// Patterns with their hints. The first pattern that matches is used.
+/// Command patterns with their hints. The first pattern that matches is used.
 ///
-/// A pattern lists the first words of a command line, without its flags. `a|b` is either word, and `*` is any word. `deployment` also
-/// matches `deployment/web`. A part that begins with `-` is a flag that may stand anywhere in the line.
+/// A pattern lists the first words of a command line, without its flags. `a|b` matches either word, and `*` matches any word.
+/// `deployment` also matches `deployment/web`. A part that starts with `-` is a flag that may appear anywhere in the line.
 const HINTS: &[(&str, &str)] = &[
-    // Docker and Swarm.
+    // Commands of Docker and Docker Swarm.
     ("service create", ADD_JOB),
     ("service scale", SCALE_JOB),
     ("service update --rollback", ROLL_BACK_JOB),
@@ -72,7 +72,7 @@ const HINTS: &[(&str, &str)] = &[
     ("system", "to see what uses space: roost image list, roost volume list"),
     ("secret|config inspect", SHOW),
     ("context create", "to add a cluster: roost context add --help"),
-    // kubectl.
+    // Commands of kubectl.
     (concat!("get ", workload!()), LIST_JOBS),
     ("get pods|pod|po|all", LIST_CONTAINERS),
     ("get nodes|node|no", LIST_SERVERS),
@@ -120,7 +120,7 @@ const HINTS: &[(&str, &str)] = &[
     ("top *", "to see what containers use: roost stats; to list a container's processes: roost exec <container> ps"),
     ("config get-contexts|current-context|use-context|set-context|view", CONTEXTS),
     ("auth|whoami", "to show your role: roost context show"),
-    // Nomad.
+    // Commands of Nomad.
     ("job run|create|init|plan|validate|dispatch", ADD_JOB),
     ("job status|inspect|history|deployments|allocs *", SHOW_JOB),
     ("job status", LIST_JOBS),
@@ -143,7 +143,7 @@ const HINTS: &[(&str, &str)] = &[
     ("acl", "to create a token: roost token create"),
     ("operator snapshot", "to back up the cluster: roost backup add --help"),
     ("volume status", "to list volumes: roost volume list"),
-    // Incus and LXD.
+    // Commands of Incus and LXD.
     ("launch", "to start a system container: roost run -d <name> debian/bookworm --type system"),
     ("init", "to create a container: roost create <name> <image>; to start a cluster: roost up -d"),
     ("admin init", "to start a cluster: roost up -d"),
@@ -165,11 +165,12 @@ const HINTS: &[(&str, &str)] = &[
     ("image alias", "to name an image: roost image tag <image> <name>"),
     ("image|network info", SHOW),
     ("network attach", "to add a container to a network: roost network join --help"),
-    // Last, because Swarm's `web=3`, a missing count and kubectl's `deployment/web` all fail here.
+    // The catch-all for `scale` comes last. It covers Swarm's `web=3`, kubectl's `deployment/web` and a missing count.
     ("scale", SCALE_JOB),
 ];
 
-/// The hint for a failed command line, if it looks like a command of another tool. `words` begins with the command, as it was typed.
+/// Returns the hint for a failed command line that looks like a command of another tool. `words` starts with the command's name,
+/// as the user typed it.
 pub fn hint(words: &[String]) -> Option<&'static str> {
     let own = words.iter().map(String::as_str).take_while(|word| *word != "--");
     let (flags, operands): (Vec<&str>, Vec<&str>) = own.partition(|word| word.starts_with('-'));

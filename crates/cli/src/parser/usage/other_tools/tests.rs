@@ -1,16 +1,17 @@
-//! Half-remembered commands of other tools, and the Roost command that each must lead to.
+//! Tests that commands of other tools either work in Roost, or produce a hint that names the right Roost command.
 
 use crate::parser::{flat_commands, usage};
 use Outcome::{Fails, Refused, Works};
 use std::ffi::OsString;
 
-/// What a half-remembered command should lead to.
+/// The expected result of typing another tool's command.
 enum Outcome {
-    /// The line is a valid Roost command that does what was meant.
+    /// The line is a valid Roost command with the same meaning.
     Works,
-    /// The line is refused as a usage error, and the hint names this command.
+    /// The line is rejected as a usage error, and the hint names this command.
     Refused(&'static str),
-    /// The line is valid but means something else, so it fails in the cluster. The error then names this command.
+    /// The line parses but has a different meaning in Roost, so the request to the cluster fails. The error then names this
+    /// command.
     Fails(&'static str),
 }
 
@@ -137,7 +138,7 @@ const INCUS: &[(&str, Outcome)] = &[
     ("storage volume list default", Refused("volume list")),
 ];
 
-/// What is wrong with the answer to a line, if anything.
+/// Checks one line against its expected outcome. Returns a description of the mismatch, if there is one.
 fn find_mismatch(line: &str, expected: &Outcome) -> Option<String> {
     let args: Vec<OsString> = std::iter::once("roost").chain(line.split(' ')).map(OsString::from).collect();
     let habit = super::hint(&flat_commands::typed_command(&args));

@@ -1,4 +1,4 @@
-//! Where an app's image is from: its makers' registry, or a distribution's packages.
+//! Obtains an app's image, either by pulling it from the upstream registry or by building it from a distribution's packages.
 
 use super::ProgressSender;
 use crate::{
@@ -29,13 +29,13 @@ use tarball::pack::{Options, Packer};
 use tokio::sync::{Mutex, mpsc};
 use wire::server::{ApiError, Body};
 
-/// The place that a build's error names for the step that installs packages.
+/// The prefix of a build error in the step that installs packages.
 const INSTALL_STEP: &str = "Dockerfile line 2:";
-/// Held while an image is built on the base image, so that no build loses its base to another one that replaces it. These builds
-/// take turns at apt's cache anyway.
+/// Held while an image is built on the base image, so that one build cannot replace the base that another is using. These builds
+/// are serialised by apt's cache anyway.
 static BASE_IN_USE: Mutex<()> = Mutex::const_new(());
 
-/// `POST /v1/images:app`: the last line is the image.
+/// Handles `POST /v1/images:app`. The last line of the progress stream is the image.
 pub async fn get(State(control): State<Control>, Body(request): Body<AppImageRequest>) -> Result<Response, ApiError> {
     let mut app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
     if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
@@ -51,24 +51,24 @@ pub async fn get(State(control): State<Control>, Body(request): Body<AppImageReq
     }))
 }
 
-/// Every app there is for somebody who has these files.
+/// Returns the built-in catalogue, extended by the user's own app files.
 pub fn catalogue(files: &BTreeMap<String, String>) -> Result<Catalogue> {
     let files = files.iter().map(|(id, text)| (id.as_str(), text.as_str()));
     Ok(Catalogue::builtin()?.extended(files)?)
 }
 
-/// Where images of apps come from, and to whom it is said.
+/// Pulls or builds the images of apps and reports the progress.
 pub struct ImageProvider<'a> {
-    /// Where they go.
     pub control: &'a Control,
-    /// Who pulls, by image.
+    /// The registry credentials, by image name.
     pub logins: &'a BTreeMap<String, Login>,
-    /// To whoever asked.
+    /// The channel for progress updates to the client.
     pub progress: &'a ProgressSender,
 }
 
 impl ImageProvider<'_> {
-    /// The parts with what each is made from, which is in the cluster then. What was made before of one thing is not made of another.
+    /// Obtains the image of each part that does not exist yet, and marks whether the part uses packages. A part that was
+    /// installed before keeps its origin.
     pub async fn obtain_for_parts(
         &self,
         order: &Installation<'_>,
@@ -85,13 +85,13 @@ impl ImageProvider<'_> {
         Ok(out)
     }
 
-    /// The name of an app's image, which is in the cluster then.
+    /// Obtains an app's image and returns its name.
     pub async fn image(&self, app: &App, from: Option<Origin>) -> Result<String> {
         let packages = self.obtain(app, from).await?;
         Ok(app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id)))
     }
 
-    /// Whether it is made of packages, once what it is made from is in the cluster; `asked` when that is settled already.
+    /// Pulls or builds an app's image, and returns whether it was built from packages. `origin` forces one of the two.
     async fn obtain(&self, app: &App, origin: Option<Origin>) -> Result<bool> {
         match (origin, &app.packages) {
             (Some(Origin::Packages), Some(packages)) => self.build_from_packages(app, packages).await.map(|()| true),
@@ -124,7 +124,7 @@ impl ImageProvider<'_> {
         with_progress(self.progress, &app.image, pulled).await
     }
 
-    /// Makes the image: what all such apps share, packages, files. What is there already is not made again.
+    /// Builds an app's image from the shared base image, its packages and its files. Images that already exist are not rebuilt.
     async fn build_from_packages(&self, app: &App, packages: &Packages) -> Result<()> {
         let name = packages.image(&app.id);
         if self.has_image(&name) {
@@ -146,8 +146,8 @@ impl ImageProvider<'_> {
         }
     }
 
-    /// Builds an image on the base image, which is made first if it is missing. A base that cannot install packages is deleted, so
-    /// that the next attempt uses the sources that the server has then.
+    /// Builds an image on the base image, which is created first if it is missing. A base that cannot install packages is
+    /// deleted, so that the next attempt uses the server's package sources at that time.
     async fn build_on_base(&self, name: &str, packages: &Packages) -> Result<()> {
         if !self.has_image(&packages.base()) {
             let made = async |progress| {
@@ -176,7 +176,7 @@ fn is_fault_of_base(error: &Error) -> bool {
     error.message.starts_with(INSTALL_STEP) && !is_unknown_package
 }
 
-/// The system that all such apps share. Not a whole one.
+/// Returns the request for the minimal base image that all package-built apps share. It is not a full system image.
 fn base_image_request(packages: &Packages) -> BootstrapRequest {
     BootstrapRequest {
         distribution: Packages::DISTRIBUTION.to_owned(),
@@ -197,7 +197,7 @@ async fn build_image(control: &Control, name: &str, packages: &Packages, progres
     build::start(control, None, request, Cursor::new(files)).await?.finish(control, progress).await
 }
 
-/// What the recipe copies from, as a build takes it.
+/// Packs the files that the recipe copies into a build context archive.
 fn archive(files: &[(String, Vec<u8>)]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut out = Packer::new(&mut bytes, Options::default());
@@ -208,7 +208,7 @@ fn archive(files: &[(String, Vec<u8>)]) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Does work on an image, and shows how it goes and how it ends.
+/// Runs an image operation, and forwards its progress and result to the client.
 async fn with_progress(
     client: &ProgressSender,
     name: &str,

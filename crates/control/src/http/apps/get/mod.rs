@@ -1,6 +1,6 @@
-//! Getting an app of the store: images, then all of its containers in one commit with the record, then waiting for them.
+//! Handles `roost get`: obtains an app's images, creates all its containers in one commit with its record, and waits for them.
 //!
-//! The waiting is [`super::through`]'s: it goes on whoever listens, also after a manager's death.
+//! [`super::through`] supervises the wait, which continues if the client disconnects or the manager restarts.
 
 pub mod images;
 
@@ -37,12 +37,12 @@ use wire::{
     server::{ApiError, Body},
 };
 
-/// Longest wait for a new web server, whose image may have to be copied.
+/// The longest wait for a new web server, whose image may have to be copied.
 const WEB_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
-/// From an app's end in the record to the word of how it ended.
+/// The longest wait for an installation's outcome after the app's record shows that it has ended.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// To whoever asked, if somebody still listens.
+/// The channel for progress updates to the client, which may have disconnected.
 type ProgressSender = mpsc::Sender<GetProgress>;
 
 /// `POST /v1/apps/{name}/get`
@@ -56,7 +56,7 @@ pub async fn get(
     let catalogue = images::catalogue(&request.files)?;
     let request = GetRequest { url: request.url.as_deref().map(wire::certificates::site::ascii_url), ..request };
     let getting = InstallRequest { control: control.clone(), catalogue, name, request, here };
-    // What cannot be is refused before anything is fetched.
+    // Reject an invalid request before anything is downloaded.
     let summary = if getting.resumed_record().is_some() { Vec::new() } else { getting.check()? };
     Ok(stream_task(&control, GetProgress::Failed, |tell| async move {
         if getting.request.dry_run {
@@ -71,11 +71,11 @@ struct InstallRequest {
     catalogue: Catalogue,
     name: Name,
     request: GetRequest,
-    /// The server at which it is asked for.
+    /// The server on which the request was made.
     here: Option<Name>,
 }
 
-/// The cluster as an app is put together for it.
+/// The cluster state and the app's stored record, read at the same moment.
 struct AppState {
     state: ClusterState,
     record: Option<Arc<AppRecord>>,
@@ -98,7 +98,7 @@ impl InstallRequest {
         }
     }
 
-    /// What would be made, a line each; or everything that stands against it.
+    /// Validates the request, and returns one line for each container that would be created.
     fn check(&self) -> Result<Vec<String>> {
         let seen = self.current_state();
         if let Some(server) = self.request.server.as_ref().filter(|server| !seen.state.servers.contains_key(*server)) {
@@ -121,7 +121,7 @@ impl InstallRequest {
         let record = match self.resumed_record() {
             Some(record) => record,
             None => tokio::select! {
-                // Before anything is there, it is given up with whoever asked.
+                // Until something is created, the installation is cancelled when the client disconnects.
                 biased;
                 () = tell.closed() => return Err(Error::failed(format!("nobody waits for {} any more", self.name))),
                 made = self.create(tell) => made?,
@@ -134,12 +134,12 @@ impl InstallRequest {
         Ok(self.describe_installed())
     }
 
-    /// The record of a making whose progress broke off.
+    /// Returns the record of the installation that the request resumes after its progress stream was interrupted.
     fn resumed_record(&self) -> Option<Arc<AppRecord>> {
         self.current_state().record.filter(|record| self.request.resume == Some(record.generation))
     }
 
-    /// Makes all of its containers in one step.
+    /// Obtains the app's images and creates all its containers in one commit.
     async fn create(&self, progress: &ProgressSender) -> Result<Arc<AppRecord>> {
         let seen = self.current_state();
         let order = self.order(&seen);
@@ -167,7 +167,7 @@ impl InstallRequest {
         Ok(Arc::new(record))
     }
 
-    /// Its site, if it has one. The image of a web server is in the cluster then, if one has to be made.
+    /// Returns the app's site, if it has one. If a new web server is needed, also obtains its image.
     async fn site(
         &self,
         store: &images::ImageProvider<'_>,
@@ -195,7 +195,7 @@ impl InstallRequest {
         }))
     }
 
-    /// Waits until its web server leads to it.
+    /// Waits until the app's web server is ready and routes requests to the app.
     async fn wait_for_site(&self) {
         let Some(host) =
             self.order(&self.current_state()).exposure().ok().filter(|reach| reach.site).and_then(|mut reach| reach.hosts.pop())
@@ -214,9 +214,9 @@ impl InstallRequest {
         crate::propagation::wait_until_applied(&self.control).await;
     }
 
-    /// Waits until it is seen through.
+    /// Waits until the installation has succeeded or has been rolled back.
     async fn wait(&self, outcome: &mut watch::Receiver<Outcome>) -> Result<()> {
-        // It may have come to its end before anybody listened.
+        // The installation may have ended before this request subscribed to its outcome.
         let is_open = |record: &AppRecord| record.making.is_some();
         let mut worlds = self.control.cache.subscribe();
         let settled = worlds.wait_for(|cached| !cached.state.apps.get(&self.name).is_some_and(|record| is_open(record)));
@@ -226,7 +226,7 @@ impl InstallRequest {
             _ = settled => None,
         };
         let said = match said {
-            // Who has seen it through is about to say why it is gone.
+            // The task that supervises the installation is about to send its outcome.
             None => timeout(OUTCOME_TIMEOUT, outcome.wait_for(Option::is_some)).await.ok().and_then(|said| said.ok()?.clone()),
             said => said,
         };
@@ -237,7 +237,7 @@ impl InstallRequest {
         }
     }
 
-    /// What is there now.
+    /// Describes the installed app for the response.
     fn describe_installed(&self) -> InstalledApp {
         let seen = self.current_state();
         let parts = seen.record.iter().flat_map(|record| &record.parts);
@@ -258,7 +258,8 @@ impl InstallRequest {
     }
 }
 
-/// Refuses an app whose data was on a server that has left. To begin that part empty is the user's decision.
+/// Rejects an app whose data was on a server that has left the cluster. Only the user may decide to start that part without its
+/// data.
 fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<()> {
     let absent = record.parts.iter().filter(|part| !part.volumes.is_empty() && !state.containers.contains_key(&part.container));
     let mut homes = absent.filter_map(|part| Some((&part.container, part.server.as_ref()?)));
@@ -267,26 +268,26 @@ fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<
         .hint(format!("to forget the app and keep its other data: roost apps delete {} --keep-volumes", record.name)))
 }
 
-/// There is more than one server to choose from.
+/// Whether more than one server can accept new containers.
 fn has_several_servers(state: &ClusterState) -> bool {
     let takes = |name: &Name, draining: bool| state.liveness(name) == Liveness::Alive && !draining;
     state.servers.values().filter(|server| takes(&server.name, server.draining)).count() > 1
 }
 
-/// Says of whom no other server was found than that of their database.
+/// Returns a note for each container that had to be placed on the same server as its database.
 fn colocation_notes(requested: &[ContainerSpec], made: &[ContainerSpec]) -> Vec<String> {
     let kept: BTreeSet<&Name> = made.iter().filter(|spec| !spec.avoid.is_empty()).map(|spec| &spec.name).collect();
     let together = requested.iter().filter(|spec| !spec.avoid.is_empty() && !kept.contains(&spec.name));
     together.map(|spec| format!("no other server takes {}: it shares one with its database", spec.name)).collect()
 }
 
-/// So many random letters and digits.
+/// Returns `length` random letters and digits.
 fn random_alphanumeric(length: usize) -> String {
     const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let [byte] = base::env::random_bytes::<1>();
-        // Bytes beyond the last whole round of the letters would make the first ones likelier.
+        // Discard bytes above the largest multiple of the alphabet's size, which would make the first letters more likely.
         if usize::from(byte) < 256 / LETTERS.len() * LETTERS.len() {
             text.push(char::from(LETTERS[usize::from(byte) % LETTERS.len()]));
         }

@@ -1,14 +1,15 @@
-//! Checks that every released route, parameter and JSON field in `compat/api.txt` is still in the OpenAPI document. `ROOST_RELEASE=1`
-//! adds today's to the list.
+//! Checks that every released route, parameter and JSON field in `compat/api.txt` is still in the OpenAPI document.
+//! `ROOST_RELEASE=1` adds the current ones to the list.
 //!
-//! A line is `METHOD PATH`, `METHOD PATH ?parameter`, or `METHOD PATH request|response|line STEPS`. The steps lead into the JSON value:
-//! `.field`, `.[]` for an item, `.*` for a value of a map, and `.=word` for a value of an enum. No line names a type, so types can be renamed.
+//! A line is `METHOD PATH`, `METHOD PATH ?parameter`, or `METHOD PATH request|response|line STEPS`. The steps form a path into
+//! the JSON value: `.field`, `.[]` for an item, `.*` for a value of a map, and `.=word` for a value of an enum. No line names a
+//! type, so types can be renamed.
 
 use super::{describe, operation_objects};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// The places of an operation that have a schema, as JSON pointers.
+/// The parts of an operation that have a schema, each with its JSON pointer.
 const BODIES: [(&str, &str); 4] = [
     ("request", "/requestBody/content/application~1json/schema"),
     ("response", "/responses/200/content/application~1json/schema"),
@@ -16,7 +17,8 @@ const BODIES: [(&str, &str); 4] = [
     ("error", "/responses/default/content/application~1json/schema"),
 ];
 
-/// The steps that lead out of a schema, through references and alternatives, each with the schema at its end.
+/// Returns the path steps (fields, items, enum values) directly below a schema, each with its own schema. Follows references and
+/// alternatives.
 fn steps<'a>(document: &'a Value, schema: &'a Value) -> Vec<(String, &'a Value)> {
     let fields = schema["properties"].as_object().into_iter().flatten().map(|(name, inner)| (name.clone(), inner));
     let patterns = schema["patternProperties"].as_object().into_iter().flatten().map(|(_, inner)| ("*", inner));
@@ -55,7 +57,7 @@ fn list(document: &Value, lines: &mut BTreeSet<String>) {
     for (route, operation) in operation_objects(document) {
         let query = operation["parameters"].as_array().unwrap().iter().filter(|parameter| parameter["in"] == "query");
         lines.extend(query.map(|parameter| format!("{route} ?{}", parameter["name"].as_str().unwrap())));
-        // All operations have the same errors, so one of them stands for the others.
+        // All operations have the same error schema, so it is listed for only one of them.
         for (place, pointer) in BODIES.iter().filter(|(place, _)| *place != "error" || route == "get /v1/version") {
             if let Some(schema) = operation.pointer(pointer) {
                 list_fields(document, (&format!("{route} {place} "), schema), &mut seen, lines);
@@ -65,7 +67,7 @@ fn list(document: &Value, lines: &mut BTreeSet<String>) {
     }
 }
 
-/// Whether the document has what a line of the list names.
+/// Whether the document still has the route, parameter or field that a line of `compat/api.txt` names.
 fn exists(document: &Value, line: &str) -> bool {
     let words: Vec<&str> = line.splitn(4, ' ').collect();
     let operation = &document["paths"][words[1]][words[0]];

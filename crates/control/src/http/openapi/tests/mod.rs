@@ -1,4 +1,4 @@
-//! The description against OpenAPI's rules, against the routers, and against what is really answered.
+//! Tests the OpenAPI description against the specification's rules, the routers and the real responses.
 
 mod compatibility;
 mod responses;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use tower::ServiceExt as _;
 use wire::identity::Principal;
 
-/// Every value in a document with where it stands, the document itself first.
+/// Visits every value in a JSON document with its path, starting with the document itself.
 fn walk<'a>(value: &'a Value, at: &str, visit: &mut impl FnMut(&str, &'a Value)) {
     visit(at, value);
     match value {
@@ -21,7 +21,7 @@ fn walk<'a>(value: &'a Value, at: &str, visit: &mut impl FnMut(&str, &'a Value))
     }
 }
 
-/// Each operation object with its method and path.
+/// Returns each Operation Object with its method and path.
 fn operation_objects(document: &Value) -> impl Iterator<Item = (String, &Value)> {
     let paths = document["paths"].as_object().unwrap().iter();
     paths.flat_map(|(path, item)| {
@@ -47,14 +47,14 @@ fn every_reference_resolves_to_a_schema() {
 fn schemas_have_their_types_names_and_descriptions() {
     let document = describe();
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
-        // A number is what the library appends to the name of a second type of the same name.
+        // The library appends a number when two types have the same name.
         assert!(
             name.chars().all(|c| c.is_ascii_alphabetic()) || name == "Ipv4Net" || name == "Ipv6Net",
             "two types are named alike: {name}"
         );
         let mut described = |at: &str, value: &Value| {
             let fields: Vec<_> = value.get("properties").and_then(Value::as_object).into_iter().flatten().collect();
-            // A variant of an enum says itself what its only field is about, beside the field that tells it.
+            // An enum variant's description covers its tag and, if it has only one other field, that field too.
             let telling = fields.iter().filter(|(_, schema)| schema.get("const").is_some()).count();
             let variant =
                 |schema: &Value| at.contains("/oneOf/") && (fields.len() - telling <= 1 || schema.get("const").is_some());
@@ -150,22 +150,22 @@ fn queries_are_the_fields_of_what_handlers_read() {
     assert_eq!(query("/v1/images:import", "post"), names("name! server"));
     assert_eq!(query("/v1/images:build", "post"), names("server"));
     assert_eq!(query("/v1/events", "get"), names("follow after"));
-    // What may be absent is not "null or a number" in a query.
+    // An optional query parameter is a plain integer, not "integer or null".
     let tail = &document["paths"]["/v1/containers/{target}/logs"]["get"]["parameters"];
     let tail = tail.as_array().unwrap().iter().find(|parameter| parameter["name"] == "tail").unwrap();
     assert_eq!(tail["schema"]["type"], "integer");
     assert_eq!(tail["schema"].get("default"), None);
 }
 
-/// The paths an axum router knows. Its debug text is the only place where it says them; what it does not say there is missed in the
-/// table's favour, and then the test fails.
+/// Returns the paths of an axum router, which exposes them only in its `Debug` output. If that output omits a path that the table
+/// lists, the test fails.
 fn paths(router: &Router) -> BTreeSet<String> {
     let text = format!("{router:?}");
     let text = text.split("fallback_router").next().unwrap();
     text.split('"').filter(|part| part.starts_with('/') && !part.contains("__private")).map(str::to_owned).collect()
 }
 
-/// The methods a path has: what is allowed when another is tried.
+/// Returns the methods of a path, read from the `Allow` header of the response to an unknown method.
 async fn methods(router: &Router, path: &str) -> BTreeSet<String> {
     let real = path.replace(['{', '}'], "");
     let mut request = Request::builder().method("PROBE").uri(&real).body(Body::empty()).unwrap();
@@ -190,7 +190,8 @@ async fn the_table_and_the_routers_list_the_same() {
     assert_eq!(difference(&listed, &served), Vec::<String>::new(), "in the table, but not served");
 }
 
-/// An image named `build` could not be shown, nor one named `load` be deleted, while those words stood where names do.
+/// A fixed path segment must not shadow a name. Otherwise an image named `build` could not be shown, nor one named `load`
+/// deleted.
 #[test]
 fn no_fixed_path_segment_shadows_a_name() {
     let listed: BTreeSet<&str> = super::operations().map(|operation| operation.path).collect();
@@ -203,7 +204,8 @@ fn no_fixed_path_segment_shadows_a_name() {
     }
 }
 
-/// Whether an operation reads this field of the query: then it refuses what is neither true nor false before it does anything.
+/// Whether an operation's handler reads this boolean query field. If it does, it rejects an invalid value before doing anything
+/// else.
 async fn reads_query_field(router: &Router, operation: &Operation, field: &str) -> bool {
     let path = operation
         .path
@@ -226,8 +228,8 @@ async fn reads_query_field(router: &Router, operation: &Operation, field: &str) 
 async fn the_table_and_the_handlers_know_the_same_queries() {
     let router = super::super::router(sample::control().await);
     let document = describe();
-    // What agents read, they read as the type that is described; stats and what is settled are asked of agents too; and discovery is
-    // followed for ever.
+    // Skip the routes that are forwarded to agents, which parse the described type themselves, the stats and settled routes,
+    // which wait for agents, and discovery, whose stream never ends.
     let elsewhere = ["exec", "attach", "logs", "archive", "stats", "settled", "discovery"];
     for operation in super::operations().filter(|operation| !elsewhere.iter().any(|verb| operation.path.ends_with(verb))) {
         let parameters = document["paths"][operation.path][operation.method]["parameters"].as_array().unwrap();

@@ -1,4 +1,5 @@
-//! Values against their schemas: what the routers really answer, what the other sides really send, and what must be refused.
+//! Validates values against their schemas: real responses of the routers, real requests of agents and clients, and values that
+//! must be rejected.
 
 use super::{super::describe, sample};
 use api::{
@@ -17,17 +18,17 @@ use serde_json::{Value, json};
 use tower::ServiceExt as _;
 use wire::identity::Principal;
 
-/// Where the document is said to be. Nothing is fetched.
+/// The nominal URL of the document. Nothing is fetched from it.
 const DOCUMENT_URL: &str = "https://roost.invalid/openapi.json";
 
-/// The described schemas, which are checked against the rules of JSON Schema as they are read.
+/// A validator for the API's schemas. Compiling a schema also checks it against the rules of JSON Schema.
 struct Validator {
     compiler: Compiler,
     schemas: Schemas,
 }
 
 impl Validator {
-    /// With objects closed, so that a field nobody described is found.
+    /// Creates a validator that rejects unknown fields, so that undocumented ones are found.
     fn closed() -> Self {
         let mut document = describe();
         for schema in document["components"]["schemas"].as_object_mut().unwrap().values_mut() {
@@ -39,7 +40,7 @@ impl Validator {
         Self { compiler, schemas: Schemas::new() }
     }
 
-    /// What a value has against the schema at this pointer.
+    /// Validates a value against the schema at this JSON pointer, and returns the errors, if any.
     fn validation_errors(&mut self, pointer: &str, value: &Value) -> Option<String> {
         let schema = self.compiler.compile(&format!("{DOCUMENT_URL}#{pointer}"), &mut self.schemas);
         let schema = schema.unwrap_or_else(|error| panic!("{pointer}: {error:#}"));
@@ -52,7 +53,7 @@ impl Validator {
         }
     }
 
-    /// A type's value, as serde writes it.
+    /// Asserts that a value, as serde serialises it, matches the named component schema.
     fn assert_matches_component<T: Serialize>(&mut self, name: &str, value: &T) {
         self.assert_valid(&format!("/components/schemas/{name}"), &serde_json::to_value(value).unwrap());
     }
@@ -60,7 +61,7 @@ impl Validator {
 
 fn forbid_unknown_fields(schema: &mut Value) {
     if schema.get("properties").is_some() {
-        // Fields of the alternative that fits count as described.
+        // Fields of the matching alternative count as described.
         schema["unevaluatedProperties"] = false.into();
         return;
     }
@@ -131,7 +132,7 @@ async fn responses_match_their_schemas() {
         }
         let (status, answer) = send_request(&router, &method.to_uppercase(), real, &body).await;
         assert_eq!(status, 200, "{method} {real}: {answer}");
-        // Lists of apps leave secrets out; whoever asks for one of them has them.
+        // The list of apps omits secrets, while the route for a single app includes them.
         assert_eq!(answer.to_string().contains(r#""hidden""#), real == "/v1/apps/blog" && method == "get", "{method} {real}");
         described.assert_valid(&format!("{operation}/responses/200/content/application~1json/schema"), &answer);
     }
@@ -151,7 +152,7 @@ async fn responses_match_their_schemas() {
     }
 }
 
-/// Reads JSON as the type does, and checks what the type writes.
+/// Checks JSON against a schema both as given and after a round trip through `T`.
 fn assert_round_trip<T: Serialize + DeserializeOwned>(described: &mut Validator, name: &str, json: Value) {
     described.assert_matches_component(name, &json);
     let value: T = serde_json::from_value(json).unwrap_or_else(|e| panic!("{name}: {e}"));
@@ -170,7 +171,7 @@ async fn messages_of_agents_and_clients_match_their_schemas() {
     assert_round_trip::<Report>(&mut described, "Report", sample::report());
     let spec = cached.state.containers.values().next().unwrap();
     described.assert_matches_component("ContainerRequest", &ContainerRequest { spec: spec.as_ref().clone(), dry_run: true });
-    // What is not said has its default, on both sides.
+    // Fields with defaults may be omitted, according to both the type and the schema.
     assert_round_trip::<JobRequest>(&mut described, "JobRequest", json!({"base": "web", "count": -1}));
     assert_round_trip::<JobRequest>(
         &mut described,

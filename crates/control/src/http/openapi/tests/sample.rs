@@ -1,4 +1,4 @@
-//! A small cluster with one of everything, and a control plane that has it in mind.
+//! Test fixtures: a small cluster with one object of each kind, and a control plane that has loaded it.
 
 use crate::{Control, agents::Agents, cache_sync, leader, state_cache::CachedState};
 use api::{
@@ -15,7 +15,7 @@ fn name(text: &str) -> Name {
     Name::parse("test", text).unwrap()
 }
 
-/// A pod template that says everything.
+/// Returns a pod template with most optional fields set.
 pub fn template() -> Value {
     json!({
         "containers": [
@@ -66,7 +66,7 @@ fn placement((id, slot, at): (u64, u32, &str), revision: u32) -> Value {
     })
 }
 
-/// An app that was got.
+/// Returns the record of an installed app.
 pub fn app() -> Value {
     json!({
         "name": "blog", "app": "wordpress", "generation": 3, "url": "blog.example", "got": 10,
@@ -78,7 +78,7 @@ pub fn app() -> Value {
     })
 }
 
-/// What the store of the cluster holds.
+/// Returns the contents of the sample cluster's store.
 fn store_entries() -> Vec<(String, Value)> {
     let cluster =
         json!({"name": "home", "domain": "internal", "range": "10.0.0.0/16", "server_prefix": 24, "vni": 1, "created": 1});
@@ -117,7 +117,7 @@ fn store_entries() -> Vec<(String, Value)> {
     ]
 }
 
-/// What the agent of s1 says.
+/// Returns the report of the agent of s1.
 pub fn report() -> Value {
     json!({
         "server": "s1",
@@ -133,7 +133,7 @@ pub fn report() -> Value {
     })
 }
 
-/// A control plane in whose world all this is so.
+/// Returns a control plane that has loaded the sample cluster and its reports.
 pub async fn control() -> Control {
     let authority = Authority::create("home").unwrap();
     let identity = authority.issue(&Subject::Server(name("s1")), Duration::from_secs(60), &[]).unwrap();
@@ -172,7 +172,7 @@ pub async fn control() -> Control {
     control
 }
 
-/// What the servers say, which is stored nowhere.
+/// Adds the servers' reports and liveness, which are not in the store.
 fn add_reports(cached: &mut CachedState) {
     let report: api::report::Report = serde_json::from_value(report()).unwrap();
     let other = api::report::Report { server: name("s2"), instances: Default::default(), ..report.clone() };

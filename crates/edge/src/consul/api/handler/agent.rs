@@ -1,4 +1,4 @@
-//! `/v1/agent`: this endpoint, and the services that are registered with it.
+//! Handles `/v1/agent`: information about this endpoint, and the services and checks that are registered with it.
 
 use super::{
     agent_health::{self, MAINTENANCE},
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// Answers what is below `/v1/agent`.
+/// Handles a request below `/v1/agent`.
 pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     let put = ctx.call.is_put();
     match path {
@@ -52,13 +52,13 @@ pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
 }
 
 impl Context<'_> {
-    /// The node of this agent.
+    /// Returns the name of the node that this endpoint acts as the agent for.
     fn node(&self) -> &str {
         &self.endpoint.options.node
     }
 }
 
-/// Entries by their ids, less those that the query's filter holds back.
+/// Replies with a JSON object of the entries by id, leaving out those that do not match the request's filter.
 fn by_id<T: Serialize>(ctx: &Context<'_>, mut entries: BTreeMap<&str, T>) -> Result<Reply> {
     let filter = ctx.call.filter()?;
     entries.retain(|_, entry| matches_filter(filter.as_ref(), entry));
@@ -89,19 +89,20 @@ fn service(ctx: &Context<'_>, state: &State) -> Result<Reply> {
 }
 
 impl Context<'_> {
-    /// This agent's node, if it is not known yet.
+    /// Returns this agent's node if it still has to be registered.
     fn unregistered_node(&self) -> Option<Node> {
         let unknown = self.endpoint.replica.current().nodes.get(self.node()).is_none();
         let address = self.endpoint.options.address.to_string();
         unknown.then(|| Node { name: self.node().to_owned(), address, ..Node::default() })
     }
 
-    /// What a check of this agent says, if it is there.
+    /// Returns the current status of one of this agent's checks, or `None` if the check does not exist.
     fn check_status(&self, id: &str) -> Option<Status> {
         self.endpoint.replica.current().checks.get(&format!("{}/{id}", self.node())).map(|check| check.status)
     }
 
-    /// Where a service is that does not say it: at its client, which is no neighbour of this agent but a container of its own.
+    /// Returns the default address for a service that registers without one. That is the client's address, because the client
+    /// runs in its own container rather than on the agent's machine. For a local client it is empty.
     fn client_address(&self) -> String {
         let (from, own): (IpAddr, IpAddr) = (self.call.from, self.endpoint.options.address);
         if from.is_loopback() || from == own { String::new() } else { from.to_string() }
@@ -124,7 +125,7 @@ async fn register_service(ctx: &Context<'_>) -> Result<Reply> {
         .await
 }
 
-/// Checks that come with a service. Those without a name get one of the service's.
+/// Converts the checks in a service registration. A check without an id or name gets one that is derived from the service's.
 fn service_checks(ctx: &Context<'_>, given: &ServiceDefinition, service: &Service) -> Result<Vec<Check>> {
     let all: Vec<&CheckDefinition> = given.check.iter().chain(&given.checks).filter(|check| !check.is_empty()).collect();
     let named = |(number, given): (usize, &&CheckDefinition)| {
@@ -162,7 +163,8 @@ async fn deregister(ctx: &Context<'_>, request: impl FnOnce(String) -> Deregistr
     ctx.submit(Command::Deregister(Deregistration { node: ctx.node().to_owned(), ..what })).await
 }
 
-/// A check that is critical for as long as somebody works on a service, or on all that is here.
+/// Enables or disables maintenance mode for a service, or for the whole node if `service` is empty. As in Consul, maintenance
+/// mode is a check that is always critical.
 async fn set_maintenance(ctx: &Context<'_>, service: &str) -> Result<Reply> {
     let enable = match ctx.call.get("enable") {
         Some("true" | "True" | "1") => true,
@@ -191,7 +193,7 @@ async fn set_maintenance(ctx: &Context<'_>, service: &str) -> Result<Reply> {
         .await
 }
 
-/// A body of `check/update`.
+/// The request body of `/v1/agent/check/update`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct CheckUpdateBody {

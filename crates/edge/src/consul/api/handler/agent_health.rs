@@ -1,6 +1,7 @@
-//! `/v1/agent/health/service`: the health of a service as a status code, for load balancers that check it over HTTP.
+//! Handles `/v1/agent/health/service`, which returns a service's health as a status code, for load balancers that check it over
+//! HTTP.
 //!
-//! Consul answers for the services of one agent. Here those are the services that were registered through the agent API, and the
+//! Consul reports on the services of one agent. Here those are the services that were registered through the agent API, and the
 //! services of containers.
 
 use crate::consul::api::{
@@ -14,10 +15,10 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The id of a node's maintenance check, and the prefix of a service's. They are critical for as long as they exist.
+/// The id of a node's maintenance check, and the id prefix of a service's. These checks are critical for as long as they exist.
 pub const MAINTENANCE: (&str, &str) = ("_node_maintenance", "_service_maintenance:");
 
-/// Answers `name/<service>` when `by` is `name`, and `id/<id>` otherwise.
+/// Handles `name/<service>` if `by` is `name`, and `id/<id>` otherwise.
 pub async fn handle(ctx: &Context<'_>, by: &str) -> Result<Reply> {
     let wanted = ctx.call.path_after(5);
     match by {
@@ -38,7 +39,8 @@ fn by_name(ctx: &Context<'_>, state: &State, name: &str) -> Result<Reply> {
     reply(ctx, local.into_iter().max_by_key(|one| one.status), &body, format!("ServiceName {name} Not Found"))
 }
 
-/// During an upgrade two servers can have an instance with this id. The healthier one answers.
+/// Replies with the health of the instance with this id. During an upgrade two servers can have such an instance, and then the
+/// healthier one is used.
 fn by_id(ctx: &Context<'_>, state: &State, id: &str) -> Result<Reply> {
     let instances = state.groups().flat_map(|(_, group)| group.instances());
     let found = instances.filter(|one| one.service.id == id && is_local(ctx, one)).min_by_key(|one| one.status);
@@ -46,7 +48,7 @@ fn by_id(ctx: &Context<'_>, state: &State, id: &str) -> Result<Reply> {
     reply(ctx, found, &found.map_or_else(missing, |one| view(ctx, one)), format!("ServiceId {id} not found"))
 }
 
-/// The reply with the status of this instance, or 404 without one.
+/// Builds a reply whose HTTP status reflects the instance's health, or is 404 if there is no instance.
 fn reply(ctx: &Context<'_>, instance: Option<&Arc<Instance>>, body: &Value, not_found: String) -> Result<Reply> {
     let status = match instance.map(|one| one.status) {
         Some(Status::Passing) => StatusCode::OK,

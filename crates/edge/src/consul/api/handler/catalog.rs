@@ -1,4 +1,4 @@
-//! `/v1/catalog`: nodes and services, whoever registered them.
+//! Handles `/v1/catalog`: all nodes and services of the cluster, regardless of where they were registered.
 
 use crate::consul::api::{
     Context, Reply,
@@ -19,7 +19,7 @@ use std::{
     sync::Arc,
 };
 
-/// Answers what is below `/v1/catalog`.
+/// Handles a request below `/v1/catalog`.
 pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     let put = ctx.call.is_put();
     match path {
@@ -39,19 +39,20 @@ pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
 }
 
 impl Context<'_> {
-    /// Whether the words that the query asks for are among these.
+    /// Whether a node's metadata has every pair from the request's `node-meta` parameters.
     pub fn matches_node_meta(&self, meta: &Labels) -> bool {
         let wanted = self.call.all("node-meta").filter(|pair| !pair.is_empty());
         let mut wanted = wanted.map(|pair| pair.split_once(':').unwrap_or((pair, "")));
         wanted.all(|(name, value)| meta.get(name).is_some_and(|own| own == value))
     }
 
-    /// Whether an instance has all the tags and words that the query asks for.
+    /// Whether an instance has all the tags and node metadata that the request's parameters require.
     pub fn matches_instance(&self, instance: &Instance) -> bool {
         self.call.all("tag").all(|tag| tag.is_empty() || has_tag(instance, tag)) && self.matches_node_meta(&instance.node.meta)
     }
 
-    /// Puts what is on the node that the query names first. Distances between nodes are not known.
+    /// Moves the entries on the node that the `near` parameter names to the front. The others keep their order, because distances
+    /// between nodes are not known.
     pub fn sort_by_near<T>(&self, all: &mut [T], node: impl Fn(&T) -> &str) {
         let Some(near) = self.call.get("near") else { return };
         let near = if near == "_agent" { &self.endpoint.options.node } else { near };
@@ -65,7 +66,8 @@ fn nodes(ctx: &Context<'_>, state: &State) -> Result<Reply> {
     Reply::list(ctx.call, all.into_iter().map(|node| NodeView::new(node, &ctx.endpoint.options.datacenter)).collect())
 }
 
-/// The names and tags of all instances that pass the filter. Its selectors are those of `catalog/service`.
+/// Replies with the service names and tags of all instances that match the filter. The filter's selectors are those of
+/// `catalog/service`.
 fn services(ctx: &Context<'_>, state: &State) -> Result<Reply> {
     let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let (filter, datacenter) = (ctx.call.filter()?, &ctx.endpoint.options.datacenter);
@@ -84,7 +86,7 @@ fn service(ctx: &Context<'_>, group: Option<&Arc<ServiceGroup>>) -> Result<Reply
     Reply::list(ctx.call, all.into_iter().map(|one| CatalogView::new(one, &ctx.endpoint.options.datacenter)).collect())
 }
 
-/// A node with its services: as a list, or by their ids.
+/// Replies with a node and its services. The services are an array if `list` is set, and otherwise an object keyed by id.
 fn node(ctx: &Context<'_>, state: &State, list: bool) -> Result<Reply> {
     let datacenter = &ctx.endpoint.options.datacenter;
     let Some(node) = state.nodes.get(ctx.call.path_after(3)) else { return Reply::json(ctx.call, &()) };
@@ -99,7 +101,7 @@ fn node(ctx: &Context<'_>, state: &State, list: bool) -> Result<Reply> {
     }
 }
 
-/// A body of `catalog/register`.
+/// The request body of `/v1/catalog/register`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RegisterBody {
@@ -118,7 +120,7 @@ struct RegisterBody {
 }
 
 impl Context<'_> {
-    /// Refuses what is meant for another datacenter.
+    /// Rejects a request that names a datacenter other than this endpoint's.
     pub fn check_datacenter(&self, datacenter: &str) -> Result<()> {
         let own = &self.endpoint.options.datacenter;
         let here = datacenter.is_empty() || datacenter == own;
@@ -154,7 +156,7 @@ async fn register(ctx: &Context<'_>) -> Result<Reply> {
     Reply::json(ctx.call, &true)
 }
 
-/// A body of `catalog/deregister`.
+/// The request body of `/v1/catalog/deregister`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct DeregisterBody {
@@ -162,7 +164,7 @@ struct DeregisterBody {
     datacenter: String,
     serviceid: Option<String>,
     checkid: Option<String>,
-    /// Consul does not use it either.
+    /// The node's address, which is accepted and ignored, as in Consul.
     #[serde(rename = "address")]
     _address: String,
     #[serde(flatten)]

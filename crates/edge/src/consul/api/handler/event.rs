@@ -1,4 +1,4 @@
-//! `/v1/event`: things that are called out, for whoever listens.
+//! Handles `/v1/event`: firing and listing user events.
 
 use crate::consul::api::{
     Context, Reply,
@@ -9,10 +9,10 @@ use api::{Error, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use discovery::{Command, State, UserEvent};
 
-/// Most bytes that an event carries.
+/// The maximum size of an event's payload in bytes.
 const PAYLOAD_MAX: usize = 64 * 1024;
 
-/// Answers what is below `/v1/event`.
+/// Handles a request below `/v1/event`.
 pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     match path {
         ["fire", ..] if ctx.call.is_put() => fire(ctx).await,
@@ -21,10 +21,10 @@ pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     }
 }
 
-/// A new name that nobody has.
+/// Generates a random UUID.
 pub fn uuid() -> String {
     let mut bytes: [u8; 16] = base::env::random_bytes();
-    // Version 4, variant 1 (RFC 9562, 5.4).
+    // Set the bits for UUID version 4, variant 1 (RFC 9562, 5.4).
     bytes[6] = (bytes[6] & 0x0f) | 0x40;
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
     let hex = format!("{:032x}", u128::from_be_bytes(bytes));

@@ -1,4 +1,4 @@
-//! `/v1/health`: how nodes and services are.
+//! Handles `/v1/health`: the health checks of nodes and services.
 
 use crate::consul::api::{
     Context, Reply,
@@ -9,7 +9,7 @@ use api::{Error, Result};
 use discovery::{Check, Instance, Row, State, Status};
 use std::sync::Arc;
 
-/// Answers what is below `/v1/health`.
+/// Handles a request below `/v1/health`.
 pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     let name = ctx.call.path_after(3);
     match path {

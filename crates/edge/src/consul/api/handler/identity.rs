@@ -1,4 +1,4 @@
-//! `/v1/agent/self` and `/v1/agent/members`: what an endpoint says about itself and the cluster's servers.
+//! Handles `/v1/agent/self` and `/v1/agent/members`, which describe the endpoint and the cluster's servers.
 
 use crate::consul::api::{
     Context, Reply,
@@ -8,13 +8,13 @@ use api::Result;
 use discovery::State;
 use serde_json::{Value, json};
 
-/// The Consul release whose API the endpoint follows. Clients compare it with a minimum, or choose features by it, so Roost's own
-/// version would be refused. It has no suffix, which version parsers would read as a prerelease.
+/// The Consul release whose API the endpoint implements. Clients compare it with a minimum or choose features by it, so they
+/// would reject Roost's own version. It has no suffix, because version parsers would treat that as a prerelease.
 const CONSUL_VERSION: &str = "1.16.0";
-/// Roost's own version, which takes the place of Consul's commit.
+/// Roost's own version, which is reported in place of Consul's commit hash.
 const REVISION: &str = concat!("roost-", env!("CARGO_PKG_VERSION"));
 
-/// A member of the cluster. `consul members` reads the version from the tag `build`.
+/// Builds the JSON for one member of the cluster. `consul members` reads the version from the tag `build`.
 pub fn member(name: &str, address: &str, datacenter: &str) -> Value {
     let build = format!("{CONSUL_VERSION}:{REVISION}");
     let tags =
@@ -25,7 +25,7 @@ pub fn member(name: &str, address: &str, datacenter: &str) -> Value {
     })
 }
 
-/// Answers `/v1/agent/self`.
+/// Handles `/v1/agent/self`.
 pub fn agent(ctx: &Context<'_>) -> Result<Reply> {
     let options = &ctx.endpoint.options;
     let state = ctx.endpoint.replica.current();
@@ -44,7 +44,7 @@ pub fn agent(ctx: &Context<'_>) -> Result<Reply> {
     Reply::json(ctx.call, &json!({"Config": config, "DebugConfig": {}, "Member": member, "Stats": stats, "Meta": {}}))
 }
 
-/// Answers `/v1/agent/members` with the nodes of the catalog.
+/// Handles `/v1/agent/members` by listing the nodes of the catalog.
 pub async fn members(ctx: &Context<'_>) -> Result<Reply> {
     let datacenter = &ctx.endpoint.options.datacenter;
     let show = |state: &State| {

@@ -1,4 +1,4 @@
-//! `/v1/kv` and `/v1/txn`: keys with values.
+//! Handles `/v1/kv` and `/v1/txn`: the key-value store and its transactions.
 
 use crate::consul::api::{
     Context, Reply,
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Answers what is below `/v1/kv`. The rest of the path is the key, whatever is in it.
+/// Handles a request below `/v1/kv`. The whole rest of the path is the key, including any slashes.
 pub async fn handle(ctx: &Context<'_>) -> Result<Reply> {
     let (call, key) = (ctx.call, ctx.call.path_after(2));
     match call.method {
@@ -42,7 +42,8 @@ fn get_key(ctx: &Context<'_>, state: &State) -> Result<Reply> {
     Reply::json(ctx.call, &[PairView::new(key, &row.value, row.stamp)])
 }
 
-/// Everything below a key: pairs, or only names, up to the next separator.
+/// Replies with all entries under a key prefix. With the `keys` parameter it lists only their names, each cut off after the next
+/// `separator`.
 fn list_keys(ctx: &Context<'_>, state: &State) -> Result<Reply> {
     let prefix = ctx.call.path_after(2);
     let all = state.pairs.with_prefix(prefix);
@@ -100,7 +101,7 @@ async fn write(ctx: &Context<'_>, command: KeyCommand) -> Result<Reply> {
     Reply::json(ctx.call, &(answer != Answer::Written(false)))
 }
 
-/// A part of a transaction.
+/// One operation in the request body of `/v1/txn`.
 #[derive(Deserialize)]
 struct Part {
     kv: Option<KvOperation>,
@@ -133,7 +134,7 @@ impl TryFrom<Part> for KeyCommand {
     }
 }
 
-/// Several things done to keys: all or none.
+/// Handles `/v1/txn`, which runs several key-value operations atomically.
 pub async fn transaction(ctx: &Context<'_>) -> Result<Reply> {
     if !ctx.call.is_put() {
         return Err(ctx.call.unknown_route());

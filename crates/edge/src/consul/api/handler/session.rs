@@ -1,4 +1,4 @@
-//! `/v1/session`: holders of locks.
+//! Handles `/v1/session`: the sessions with which clients hold locks on keys.
 
 use crate::consul::api::{
     Context, Reply,
@@ -11,12 +11,12 @@ use discovery::{Behavior, Command, Node, Registration, Session, State};
 use serde::Deserialize;
 use serde_json::json;
 
-/// How long keys rest when nobody says so, and at most, in milliseconds, as in Consul.
+/// The default and the maximum lock delay in milliseconds, as in Consul.
 const LOCK_DELAY: (u64, u64) = (15_000, 60_000);
-/// The shortest and the longest TTL in milliseconds, as in Consul.
+/// The minimum and the maximum session TTL in milliseconds, as in Consul.
 pub const TTL: (u64, u64) = (10_000, 86_400_000);
 
-/// Answers what is below `/v1/session`.
+/// Handles a request below `/v1/session`.
 pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     let put = ctx.call.is_put();
     match path {
@@ -38,7 +38,7 @@ fn list(ctx: &Context<'_>, state: &State, counts: impl Fn(&Session) -> bool) -> 
     Reply::json(ctx.call, &all.map(|session| SessionView::from(&**session)).collect::<Vec<_>>())
 }
 
-/// A body of `session/create`.
+/// The request body of `/v1/session/create`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct CreateSessionBody {
@@ -66,7 +66,8 @@ impl CreateSessionBody {
     fn session(self, own: &str) -> Result<Session> {
         let ttl = self.ttl.as_ref().map_or(Ok(0), Time::millis)?;
         if ttl != 0 && !(TTL.0..=TTL.1).contains(&ttl) {
-            // Patroni falls back to the shortest TTL only on status 500 with these first three words.
+            // Patroni falls back to the minimum TTL only if it gets status 500 with a message that starts with
+            // `Invalid Session TTL`.
             return Err(Error::failed(format!("Invalid Session TTL: {ttl} ms is not between 10s and 24h")));
         }
         let behavior = match self.behavior.as_str() {
@@ -92,7 +93,8 @@ impl CreateSessionBody {
     }
 }
 
-/// Small numbers are seconds: clients in languages without durations send `"LockDelay": 15`.
+/// Returns the lock delay in milliseconds. A number below 1000 is taken as seconds, because clients in languages without a
+/// duration type send `"LockDelay": 15`.
 fn lock_delay(time: &Time) -> Result<u64> {
     match time {
         Time::Nanos(seconds) if *seconds < 1000 => Ok(seconds * 1000),
@@ -110,7 +112,7 @@ async fn create(ctx: &Context<'_>) -> Result<Reply> {
     Reply::json(ctx.call, &json!({"ID": id}))
 }
 
-/// The node of this endpoint is there from the first time that somebody needs it.
+/// Returns this endpoint's node if `name` refers to it and it is not registered yet. The node is registered on first use.
 fn unregistered_node(ctx: &Context<'_>, name: &str) -> Option<Node> {
     let options = &ctx.endpoint.options;
     let unknown = name == options.node && ctx.endpoint.replica.current().nodes.get(name).is_none();

@@ -1,12 +1,13 @@
-//! `/v1/status`: who leads. To clients that is always the endpoint that they ask: it takes what they write.
+//! Handles `/v1/status`. An endpoint always reports itself as the leader while the manager is reachable, because it accepts the
+//! clients' writes.
 
 use crate::consul::api::{Context, Reply};
 use api::Result;
 
-/// Port of Consul's own protocol, which is part of every answer about leaders and which nobody connects to.
+/// The port of Consul's server RPC. It appears in the leader and peer addresses, but Roost does not listen on it.
 const SERVER_PORT: u16 = 8300;
 
-/// Answers what is below `/v1/status`.
+/// Handles a request below `/v1/status`.
 pub fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     let own = format!("{}:{SERVER_PORT}", ctx.endpoint.options.address);
     match path {

@@ -1,4 +1,5 @@
-//! `/ui`: one page that shows services and checks. No scripts, no pictures: it loads itself again.
+//! Serves `/ui`, a single HTML page that lists services and checks. It has no scripts or images, and reloads itself every 5
+//! seconds.
 
 use crate::consul::api::{Context, Reply};
 use api::Result;
@@ -14,7 +15,7 @@ td,th{text-align:left;padding:.3em .8em .3em 0;border-bottom:1px solid #ddd;vert
 @media(prefers-color-scheme:dark){body{color:#ddd;background:#161616}td,th{border-color:#333}.passing{color:#6fcf97}\
 .warning{color:#f2c94c}.critical{color:#ff8a80}small{color:#999}}</style>";
 
-/// Shows the page.
+/// Renders the status page from the replica's current state.
 pub fn render(ctx: &Context<'_>) -> Result<Reply> {
     let state = ctx.endpoint.replica.current();
     let silence = ctx.endpoint.replica.last_contact_ms();
@@ -54,7 +55,7 @@ fn row(one: &Instance) -> String {
     format!("<tr><td>{id} <small>on {node}</small><td>{address}:{}<td>{tags}<td>{checks}</tr>", one.service.port)
 }
 
-/// Text of others in a page of ours.
+/// Escapes client-supplied text for use in HTML.
 fn escape_html(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

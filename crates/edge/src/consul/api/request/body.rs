@@ -1,4 +1,5 @@
-//! What clients send, in the many ways they write it: names of fields in any case, with or without `_`; times as text or as nanoseconds.
+//! Parses request bodies in the forms that Consul clients send. Field names may be in any case, with or without `_`, and
+//! durations may be text or nanoseconds.
 
 use super::fields::{NoOtherFields, folded_name, refused_field};
 use crate::consul::prober::request;
@@ -11,14 +12,14 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// Fields whose own fields are free words, and stay as they are.
+/// The fields that hold maps with user-defined keys, which must not be normalised.
 const VERBATIM_FIELDS: [&str; 3] = ["meta", "nodemeta", "header"];
-/// A check that does not say how often it is made.
+/// The default interval of a check in milliseconds.
 const DEFAULT_INTERVAL_MS: u64 = 10_000;
-/// A try that does not say how long it may take.
+/// The default timeout of one probe in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
-/// Reads a body. An empty one has no fields.
+/// Parses a JSON request body after normalising its field names. An empty body counts as an empty object.
 pub fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     let value: Value = serde_json::from_slice(body).map_err(|error| Error::usage(format!("the body is not JSON: {error}")))?;
@@ -43,17 +44,18 @@ fn normalise_fields(value: Value) -> Value {
                 };
                 (name, value)
             };
-            // What is null was not said.
+            // Treat a null field as absent.
             Value::Object(fields.into_iter().filter(|(_, value)| !value.is_null()).map(fold).collect::<Map<_, _>>())
         }
         other => other,
     }
 }
 
-/// The longest duration in Go, which counts nanoseconds in 63 bits. A deadline cannot overflow by it.
+/// The longest duration in Go, which counts nanoseconds in 63 bits, in milliseconds. A duration within this limit cannot overflow
+/// a deadline.
 const MILLIS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
-/// Milliseconds of a time as Go writes it: `1m30s`, `500ms`.
+/// Parses a Go duration such as `1m30s` or `500ms` into milliseconds.
 pub fn parse_duration(text: &str) -> Result<u64> {
     let wrong = || Error::usage(format!("{text:?} is no duration: write it like 10s or 1m30s"));
     let (mut rest, mut sum) = (text, 0.0);
@@ -68,7 +70,7 @@ pub fn parse_duration(text: &str) -> Result<u64> {
     Some(sum.round() as u64).filter(|millis| *millis <= MILLIS_MAX).ok_or_else(long)
 }
 
-/// Milliseconds in a unit. A number without one is seconds, as in `wait=5`.
+/// Returns the number of milliseconds in a duration unit. A number without a unit means seconds, as in `wait=5`.
 fn scale(unit: &str) -> Option<f64> {
     Some(match unit {
         "ns" => 1e-6,
@@ -81,7 +83,7 @@ fn scale(unit: &str) -> Option<f64> {
     })
 }
 
-/// A time as text, or as a number of nanoseconds.
+/// A duration in a request body: either Go's text form or a number of nanoseconds.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(untagged)]
 pub enum Time {
@@ -90,7 +92,7 @@ pub enum Time {
 }
 
 impl Time {
-    /// In milliseconds.
+    /// Returns the duration in milliseconds.
     pub fn millis(&self) -> Result<u64> {
         match self {
             Self::Text(text) => parse_duration(text),
@@ -99,12 +101,13 @@ impl Time {
     }
 }
 
-/// Go clients send `0s` for a time that was not set.
+/// Returns a duration in milliseconds, or `otherwise` if it is absent or zero. Go clients send `0s` for a duration that was not
+/// set.
 fn millis(time: Option<&Time>, otherwise: u64) -> Result<u64> {
     Ok(time.map(Time::millis).transpose()?.filter(|millis| *millis > 0).unwrap_or(otherwise))
 }
 
-/// A check, as it is registered with an agent.
+/// A health check definition in a request body.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct CheckDefinition {
@@ -143,7 +146,7 @@ pub struct CheckDefinition {
 }
 
 impl CheckDefinition {
-    /// The probe that endpoints run, or none for a check whose status is reported.
+    /// Returns the probe that endpoints run, or `None` for a check whose status a client reports.
     fn probe(&self) -> Result<Option<Probe>, String> {
         if !self.args.is_empty() || !self.scriptargs.is_empty() || !self.script.is_empty() || !self.dockercontainerid.is_empty() {
             return Err("it runs a program, which endpoints do not: add a command check to the container instead".to_owned());
@@ -155,7 +158,7 @@ impl CheckDefinition {
             ("", url, "") => Request {
                 url: url.to_owned(),
                 method: self.method.to_ascii_uppercase(),
-                // Values of a header that comes several times are one line (RFC 9110, section 5.3).
+                // The values of a repeated header are joined into one line (RFC 9110, section 5.3).
                 headers: self.header.iter().map(|(name, values)| (name.clone(), values.join(", "))).collect(),
                 body: self.body.clone(),
                 grpc: None,
@@ -178,13 +181,14 @@ impl CheckDefinition {
         request::validate(&request).map(|()| Some(Probe::Http(request)))
     }
 
-    /// Whether it is the empty object that some clients send for a service without a check.
+    /// Whether this is the empty object that some clients send for a service without a check.
     pub fn is_empty(&self) -> bool {
         let is_unset = |time: &Option<Time>| millis(time.as_ref(), 0).is_ok_and(|millis| millis == 0);
         self.definition.is_none() && self.probe() == Ok(None) && is_unset(&self.ttl) && is_unset(&self.interval)
     }
 
-    /// As a check of an agent, which has either a probe or a TTL. Nothing would ever update a check without both.
+    /// Converts the definition into a check for the agent API, which requires either a probe or a TTL. A check with neither would
+    /// never be updated.
     pub fn to_agent_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
         let check = self.to_check(node, before)?;
         if check.probe.is_some() == (check.ttl > 0) {
@@ -193,7 +197,8 @@ impl CheckDefinition {
         Ok(check)
     }
 
-    /// As an entry of a node. What it was until now is what it is until somebody reports.
+    /// Converts the definition into a check on `node`. Unless the definition has a status, the check keeps the previous one,
+    /// which `before` looks up by id.
     pub fn to_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
         let id = [&self.checkid, &self.id, &self.name].into_iter().find(|id| !id.is_empty()).cloned().unwrap_or_default();
         let status = match self.status.as_str() {
@@ -231,7 +236,7 @@ impl CheckDefinition {
     }
 }
 
-/// The parts of work, as they are sent.
+/// The load-balancing weights of a service in a request body.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default)]
 pub struct WeightsBody {
@@ -247,7 +252,7 @@ impl Default for WeightsBody {
     }
 }
 
-/// A service, as it is registered with an agent or with the catalog.
+/// A service definition in a request body of the agent or catalog API.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ServiceDefinition {
@@ -269,7 +274,7 @@ pub struct ServiceDefinition {
 }
 
 impl ServiceDefinition {
-    /// As an entry of a node.
+    /// Converts the definition into a service instance on `node`.
     pub fn to_service(&self, node: &str) -> Result<Service> {
         if !self.kind.is_empty() {
             return Err(Error::usage(format!(

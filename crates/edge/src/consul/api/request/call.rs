@@ -1,4 +1,4 @@
-//! A request as the parts of the API read it.
+//! A parsed request to the Consul API, with accessors for its path, query parameters and body.
 
 use super::body;
 use api::{Error, Result};
@@ -8,29 +8,29 @@ use http::{Method, header::ACCEPT, request};
 use serde::de::DeserializeOwned;
 use std::{net::IpAddr, time::Duration};
 
-/// Longest time that a client may wait for news, and the time when it does not say how long.
+/// The maximum and the default wait time of a blocking query.
 const WAIT: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(300));
 
-/// Headers that stand for a query parameter.
+/// The headers that are equivalent to a query parameter, each with that parameter's name.
 const PARAMETER_HEADERS: [(&str, &str); 2] = [("x-consul-namespace", "ns"), ("x-consul-partition", "partition")];
 
-/// A request.
+/// A parsed HTTP request to the Consul API.
 pub struct ApiCall {
-    /// What is to be done.
+    /// The HTTP method.
     pub method: Method,
-    /// Decoded, without the slash before it.
+    /// The percent-decoded path, without its leading slash.
     path: String,
     query: Vec<(String, String)>,
     /// Whether the `Accept` header asks for plain text.
     accepts_text: bool,
-    /// What came with it.
+    /// The request body.
     pub body: Bytes,
-    /// Whose request it is.
+    /// The client's IP address.
     pub from: IpAddr,
 }
 
 impl ApiCall {
-    /// Reads a request's head.
+    /// Parses the path, query and headers of a request.
     pub fn new(head: &request::Parts, body: Bytes, from: IpAddr) -> Self {
         let path = percent_decode(head.uri.path().trim_start_matches('/'), false);
         let query = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
@@ -44,32 +44,32 @@ impl ApiCall {
         Self { method: head.method.clone(), path, query, accepts_text, body, from: from.to_canonical() }
     }
 
-    /// Parts of the path between slashes.
+    /// Returns the segments of the path, split at slashes.
     pub fn segments(&self) -> Vec<&str> {
         self.path.split('/').collect()
     }
 
-    /// The path behind so many slashes, whatever is in it.
+    /// Returns the rest of the path after this many slashes. The result may itself contain slashes.
     pub fn path_after(&self, slashes: usize) -> &str {
         self.path.splitn(slashes + 1, '/').nth(slashes).unwrap_or_default()
     }
 
-    /// Whether something new is to be put there.
+    /// Whether the method is `PUT` or `POST`, which this API treats alike.
     pub fn is_put(&self) -> bool {
         self.method == Method::PUT || self.method == Method::POST
     }
 
-    /// A field of the query; empty when it has no value.
+    /// Returns the first value of a query parameter. A parameter without a value yields an empty string.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).next()
     }
 
-    /// A field that may come several times.
+    /// Returns all values of a query parameter that may be repeated.
     pub fn all<'a, 'n>(&'a self, name: &'n str) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
         self.query.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether a field is there that says yes by being there.
+    /// Whether a boolean query parameter is set: it is present, and its value is not `false`, `f` or `0`.
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| !["false", "f", "0"].iter().any(|no| no.eq_ignore_ascii_case(value)))
     }
@@ -79,7 +79,7 @@ impl ApiCall {
         self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The `filter` parameters, all of which have to hold.
+    /// Parses the `filter` parameters into one filter that requires all of them to match.
     pub fn filter(&self) -> Result<Option<Filter>> {
         let filters = self.all("filter").filter(|text| !text.trim().is_empty()).map(Filter::parse).collect::<Result<Vec<_>>>()?;
         Ok((!filters.is_empty()).then_some(Filter::All(filters)))
@@ -90,15 +90,15 @@ impl ApiCall {
         self.accepts_text || self.get("format").is_some_and(|format| format.eq_ignore_ascii_case("text"))
     }
 
-    /// A field that is a number.
+    /// Parses a query parameter as a number, if it is present.
     pub fn number(&self, name: &str) -> Result<Option<u64>> {
         let parsed = self.get(name).map(|value| value.parse().map_err(|_| Error::usage(format!("{name}={value} is no number"))));
         parsed.transpose()
     }
 
-    /// The index behind which there must be news, and how long that may take.
+    /// For a blocking query, returns the index that the client has already seen, and how long to wait for a newer one.
     pub fn wait(&self) -> Result<Option<(u64, Duration)>> {
-        // A content hash is the index at which the service last changed.
+        // The content hash that this API returns is the index at which the service last changed, in hex.
         let hash = self.get("hash").and_then(|hash| u64::from_str_radix(hash, 16).ok());
         let index = if self.get("index") == Some("") { None } else { self.number("index")? };
         let Some(index) = hash.or(index).filter(|index| *index > 0) else { return Ok(None) };
@@ -106,18 +106,18 @@ impl ApiCall {
         Ok(Some((index, wait.map_or(WAIT.1, Duration::from_millis).min(WAIT.0))))
     }
 
-    /// The body as what clients send: any case of letters, whatever the language of the client likes.
+    /// Parses the body as JSON. Field names may be in any case, because clients in different languages write them differently.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
         body::parse_body(&self.body)
     }
 
-    /// "There is no such thing in this API".
+    /// Returns the error for a method and path that this API does not have.
     pub fn unknown_route(&self) -> Error {
         Error::not_found(format!("there is no {} /{} here", self.method, self.path))
     }
 }
 
-/// Text with its `%20`, and with `+` for a space where that is usual.
+/// Percent-decodes a part of a URL. If `plus` is set, `+` is decoded as a space, as in a query string.
 pub fn percent_decode(text: &str, plus: bool) -> String {
     if !text.contains(['%', '+']) {
         return text.to_owned();

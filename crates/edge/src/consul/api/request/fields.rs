@@ -1,16 +1,16 @@
-//! Refuses the fields of a request body that Roost does not support.
+//! Rejects the fields of a request body that Roost does not support.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Fields that ask for nothing: a client sends them back as it read them, or they carry an ACL token.
+/// Fields that can safely be ignored, because clients only send them back as they read them, or because they carry an ACL token.
 const HARMLESS: [&str; 9] =
     ["createindex", "modifyindex", "contenthash", "servicename", "servicetags", "type", "datacenter", "token", "writerequest"];
-/// Marks the name of a refused field in the message of a deserialization error.
+/// The prefix that marks the name of a rejected field in the message of a deserialisation error.
 const MARKER: &str = "unsupported field: ";
 
-/// The remaining fields of an object, for `#[serde(flatten)]`. Reading fails unless each of them is harmless or has its default
-/// value, which many clients send for every field that they know.
+/// A catch-all for the remaining fields of an object, for use with `#[serde(flatten)]`. Deserialisation fails unless each such
+/// field is harmless or has its default value, which many clients send for every field that they support.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(try_from = "Map<String, Value>")]
 pub struct NoOtherFields;
@@ -39,12 +39,12 @@ fn is_default(value: &Value) -> bool {
     }
 }
 
-/// A field's name without case and underscores.
+/// Normalises a field name by removing underscores and converting it to lower case.
 pub fn folded_name(name: &str) -> String {
     name.replace('_', "").to_ascii_lowercase()
 }
 
-/// The field that an error refuses, as the client wrote it in `body`.
+/// Returns the unsupported field that caused a deserialisation error, spelt as the client wrote it in `body`.
 pub fn refused_field(error: &serde_json::Error, body: &[u8]) -> Option<String> {
     let message = error.to_string();
     let folded = message.strip_prefix(MARKER)?;

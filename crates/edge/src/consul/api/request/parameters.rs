@@ -1,17 +1,17 @@
-//! The query parameters of each route. Any other parameter is refused, because a client would take an answer that ignores it for
-//! the answer to its question.
+//! Validates the query parameters of each route. An unsupported parameter is rejected, because a client would assume that the
+//! answer had taken it into account.
 
 use super::selectors::Shape;
 use crate::consul::api::{ApiCall, Reply};
 use api::{Error, Result};
 use http::Method;
 
-/// Parameters that clients add to every request. There are no ACLs, so every token is allowed everything, and `wait` has an
-/// effect only beside `index` or `hash`.
+/// The parameters that every route accepts, because clients add them to all requests. There are no ACLs, so any token is allowed
+/// everything, and `wait` has an effect only together with `index` or `hash`.
 const COMMON_PARAMETERS: [&str; 9] =
     ["dc", "datacenter", "pretty", "token", "wait", "stale", "consistent", "cached", "max_stale"];
 
-/// Parameters of missing features, with the values that ask for nothing.
+/// Parameters that a route may not support, each group with the default values that are accepted because they request nothing.
 const DEFAULT_VALUES: [(&[&str], &[&str]); 5] = [
     (&["ns", "namespace", "partition", "ap"], &["", "default"]),
     (&["peer", "sameness-group", "filter", "near", "tag", "node-meta", "hash"], &[""]),
@@ -20,13 +20,13 @@ const DEFAULT_VALUES: [(&[&str], &[&str]); 5] = [
     (&["connect", "wan", "merge-central-config", "passing"], &["false", "0"]),
 ];
 
-/// Parameters that exclude each other.
+/// The pairs of parameters that cannot be used together.
 const CONFLICTS: [(&str, &str); 3] = [("stale", "consistent"), ("acquire", "release"), ("cas", "recurse")];
 
-/// What a route accepts.
+/// The query parameters that one route accepts.
 struct Route {
     parameters: &'static [&'static str],
-    /// The values that `filter` selects from; none if the route has no filter.
+    /// The kind of value that the `filter` parameter is applied to, or `None` if the route has no filter.
     filter: Option<Shape>,
 }
 
@@ -38,7 +38,7 @@ const fn filtered(shape: Shape, parameters: &'static [&'static str]) -> Route {
     Route { parameters, filter: Some(shape) }
 }
 
-/// The routes that are read with `GET`.
+/// Returns the accepted parameters of the `GET` route at this path.
 fn read_route(path: &[&str]) -> Option<Route> {
     Some(match path {
         ["agent", "self"] | ["catalog", "datacenters"] | ["status", "leader" | "peers"] => plain(&[]),
@@ -52,7 +52,7 @@ fn read_route(path: &[&str]) -> Option<Route> {
         ["catalog", "service", ..] => filtered(Shape::Catalog, &["index", "near", "node-meta", "tag"]),
         ["health", "service", ..] => filtered(Shape::Health, &["index", "near", "node-meta", "tag", "passing"]),
         ["health", "node" | "checks" | "state", ..] => filtered(Shape::Check, &["index", "near", "node-meta"]),
-        // Consul accepts the misspelling, and old clients send it.
+        // Consul accepts the misspelling `seperator`, and old clients send it.
         ["kv", ..] => plain(&["index", "recurse", "raw", "keys", "separator", "seperator"]),
         ["session", "list"] | ["session", "info" | "node", _] => plain(&["index"]),
         ["event", "list"] => filtered(Shape::Event, &["index", "name"]),
@@ -60,7 +60,7 @@ fn read_route(path: &[&str]) -> Option<Route> {
     })
 }
 
-/// The routes that change something.
+/// Returns the accepted parameters of the modifying route with this method and path.
 fn write_route(method: &Method, path: &[&str]) -> Option<Route> {
     Some(plain(match path {
         ["kv", ..] if method == Method::DELETE => &["recurse", "cas"],
@@ -76,7 +76,7 @@ fn write_route(method: &Method, path: &[&str]) -> Option<Route> {
     }))
 }
 
-/// Returns the reply to a request whose method or parameters are refused. Unknown paths are left to the handlers.
+/// Returns an error reply if the request's method or parameters are not accepted. Unknown paths are left to the handlers.
 pub fn refusal(call: &ApiCall, path: &[&str]) -> Option<Reply> {
     let ["v1", path @ ..] = path else { return None };
     let is_read = call.method == Method::GET || call.method == Method::HEAD;

@@ -1,4 +1,4 @@
-//! The fields that a filter can name on each route. They are taken from an empty value of what the route returns.
+//! The fields that a filter can select on each route. They are derived from an empty value of the type that the route returns.
 
 use crate::consul::api::{
     handler::identity,
@@ -21,7 +21,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// A value with every field of this kind. Its maps with free keys are empty.
+    /// Returns a JSON value that has every field of this kind. Its maps with user-defined keys are empty.
     pub fn sample(self) -> Value {
         let instance =
             Instance { node: empty_row(), service: empty_row(), checks: vec![empty_row()], status: Status::Passing, ip: None };

@@ -1,4 +1,4 @@
-//! Describes which clients a database admits, and says when its firewall blocks one.
+//! Describes which clients a database allows, and explains why its firewall blocks a client.
 
 use super::{databases, instance_sources, server_sources, template};
 use api::{
@@ -11,15 +11,15 @@ use api::{
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
-/// Most blocked clients, or blocking databases, that one answer names.
+/// The maximum number of blocked clients, or of blocking databases, that one explanation lists.
 const EXAMPLES_MAX: usize = 3;
 
 /// A client that a firewall blocks.
 struct Blocked {
-    /// Its name, as in `web/1`.
+    /// The client's display name, such as `web/1`.
     label: String,
     address: Ipv4Addr,
-    /// The entry that would allow it.
+    /// The allow-list entry that would admit the client.
     client: DbClient,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Refusal {
     pub hint: String,
 }
 
-/// Each entry of a database's list, with the containers that it stands for if that is known.
+/// Returns each entry of a database's allow list, with a description of the containers that it covers, if known.
 fn entries(state: &ClusterState, db: &Db) -> Vec<(String, Option<String>)> {
     let of_range = |range: &Ipv4Net| {
         if state.cluster.as_ref().is_some_and(|cluster| range.contains(&cluster.range)) {
@@ -51,14 +51,14 @@ fn entries(state: &ClusterState, db: &Db) -> Vec<(String, Option<String>)> {
     ranges.chain(db.clients.iter().map(|client| (client.to_string(), Some(of_client(client))))).collect()
 }
 
-/// The addresses that the firewall of a container or job admits. None: it has no firewall.
+/// Returns the ranges that the firewall of a container or job allows, or `None` if it has no firewall.
 fn firewall<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a [Ipv4Net]> {
     let lone = state.containers.get(name).map(|spec| &spec.template);
     let template = lone.or_else(|| state.jobs.get(name).map(|spec| &spec.template))?;
     Some(template.allow.as_slice()).filter(|allow| !allow.is_empty())
 }
 
-/// The first of a client's addresses, if the firewall admits none of them.
+/// Returns the first of a client's addresses if the firewall allows none of them.
 fn blocked_address(firewall: &[Ipv4Net], own: &[Ipv4Addr]) -> Option<Ipv4Addr> {
     let is_admitted = own.iter().any(|address| firewall.iter().any(|range| range.contains(address)));
     own.first().copied().filter(|_| !is_admitted)
@@ -74,7 +74,7 @@ fn blocked_instance(state: &ClusterState, firewall: &[Ipv4Net], owner: Owner<'_>
     Some(Blocked { label: owner.instance_name(placement), address, client })
 }
 
-/// The instances that a target stands for: a container, one instance of a job, or all of them.
+/// Returns the instances that a target selects: a container, one instance of a job, or all instances of a job.
 pub(crate) fn instances<'a>(state: &'a ClusterState, target: &'a Target) -> impl Iterator<Item = (Owner<'a>, &'a Placement)> {
     state.placements().filter(move |(owner, placement)| {
         let is_slot = target.slot.is_none_or(|slot| matches!(owner, Owner::Job(_)) && placement.slot == slot);
@@ -82,7 +82,8 @@ pub(crate) fn instances<'a>(state: &'a ClusterState, target: &'a Target) -> impl
     })
 }
 
-/// Why the firewall of `container` drops connections of a server, a container or any instance of a job.
+/// Explains why the firewall of `container` drops connections from `client`, which is a server, a container or a job. Returns
+/// `None` if no connection is dropped.
 pub(crate) fn refusal(state: &ClusterState, container: &Name, client: &Target) -> Option<Refusal> {
     let firewall = firewall(state, container)?;
     let Blocked { label, address, client } = match state.servers.get(&client.name) {
@@ -108,14 +109,15 @@ pub(crate) fn refusal(state: &ClusterState, container: &Name, client: &Target) -
     Some(Refusal { message, hint })
 }
 
-/// The same for the container at an address, in one sentence.
+/// Explains in one sentence why the firewall of the container at `address` drops connections from `client`, if it does.
 pub(crate) fn refusal_at(state: &ClusterState, address: Ipv4Addr, client: &Name) -> Option<String> {
     let (owner, _) = state.placements().find(|(_, placement)| placement.address == address)?;
     let Refusal { message, hint } = refusal(state, owner.name(), &Target { server: None, name: client.clone(), slot: None })?;
     Some(format!("{message}; {hint}"))
 }
 
-/// Adds the databases that block a container or job to its explanation. Those that its template mentions come first.
+/// Adds the databases whose firewall blocks a container or job to its `roost why` explanation. Databases that its template
+/// mentions come first.
 pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
     let Some((owner, placement)) = instances(state, target).next().filter(|_| !state.owners.contains_key(&target.name)) else {
         return why;
@@ -128,7 +130,8 @@ pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Expl
     why
 }
 
-/// The links of a database's firewall: each allowed entry, and last all other clients.
+/// Returns the firewall hops that `roost show` draws for a database: one for each allowed entry, and a last one for all other
+/// clients.
 pub(crate) fn links(state: &ClusterState, name: &Name, db: &Db) -> Vec<Link> {
     let link = |(entry, meaning): (String, Option<String>)| {
         Link::new(Part::Firewall, entry, format!("{}may connect", meaning.map(|meaning| meaning + " ").unwrap_or_default()))

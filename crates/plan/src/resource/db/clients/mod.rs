@@ -1,8 +1,9 @@
 //! Resolves the named clients of a database to addresses.
 //!
-//! The firewall gets the exact addresses, and follows the plan. It drops the first packet of a connection, which the client repeats, so
-//! an instance that starts before the firewall has followed is only delayed. The engine would refuse such a client outright. Its own
-//! rules therefore admit the whole cluster when clients are named, and do not change with instances.
+//! The firewall gets the exact addresses and is updated when the plan changes. It drops the first packet of a connection, which
+//! the client retransmits, so an instance that starts before the firewall is updated is only delayed. The database engine would
+//! reject such a client outright. The engine's own rules therefore allow the whole cluster when clients are named, and do not
+//! change as instances come and go.
 
 pub(crate) mod explain;
 
@@ -20,15 +21,15 @@ use api::{
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
-/// An address that no packet comes from. It keeps a list from being empty, which would mean no firewall.
+/// A placeholder address that no packet comes from. It keeps the allow list from being empty, which would disable the firewall.
 const NO_CLIENT: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// What the named clients of a database resolve to now.
+/// The addresses and networks that a database's named clients currently resolve to.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Access {
     /// The addresses that the firewall admits.
     firewall: Vec<Ipv4Net>,
-    /// The networks that the primary joins, because clients are only there.
+    /// The networks that the primary joins, because some clients are reachable only there.
     networks: BTreeSet<Name>,
 }
 
@@ -39,24 +40,25 @@ fn databases(state: &ClusterState) -> impl Iterator<Item = (&Name, &Db)> {
         .filter_map(|record| if let Spec::Db(db) = &record.spec { Some((&record.name, db)) } else { None })
 }
 
-/// The access of every database that has named clients.
+/// Resolves the clients of every database that has named clients.
 pub(crate) fn all_access(state: &ClusterState) -> Vec<Access> {
     databases(state).filter(|(_, db)| !db.clients.is_empty()).map(|(_, db)| access(state, db)).collect()
 }
 
-/// A database that allows this container by its name.
+/// Returns a database that lists this container by name as an allowed client.
 pub fn database_allowing<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Name> {
     let client = DbClient::Container(container.clone());
     databases(state).find(|(_, db)| db.clients.contains(&client)).map(|(name, _)| name)
 }
 
-/// Completes a database's spec, beginning with its clients.
+/// Resolves a database's named clients, then validates and completes the rest of its spec.
 pub(crate) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
     spec.clients = resolve(state, &spec, before)?;
     db::admit(state, record, spec, before)
 }
 
-/// The clients with their kinds, sorted. Refuses a new one that does not exist. One that was deleted does not block other changes.
+/// Resolves each client name to its kind, and returns the clients sorted. Rejects a new client that does not exist. An existing
+/// client that has since been deleted does not block other changes.
 fn resolve(state: &ClusterState, spec: &Db, before: Option<&Db>) -> Result<Vec<DbClient>> {
     let is_known = |client: &DbClient| before.is_some_and(|before| before.clients.contains(client));
     let resolved = |client: &DbClient| if is_known(client) { Ok(client.clone()) } else { resolve_one(state, spec, client) };
@@ -100,18 +102,19 @@ fn resolve_one(state: &ClusterState, spec: &Db, client: &DbClient) -> Result<DbC
     }
 }
 
-/// The containers of a database, with the firewall and the networks that its clients need.
+/// Expands a database into its containers, with the firewall and the network attachments that its clients need.
 pub(crate) fn expand(state: &ClusterState, record: &Record, spec: &Db) -> Expansion {
     if spec.clients.is_empty() {
         return db::expand(state, record, spec);
     }
     let (access, engine) = (access(state, spec), engine_ranges(state, spec));
     let mut out = db::expand(state, record, &Db { allow: engine.clone(), ..spec.clone() });
-    // A container that is closed to clients for now does not have the engine's ranges, and stays closed.
+    // A container that is temporarily closed to clients does not have the engine's ranges, so it is skipped and stays closed.
     for container in out.containers.iter_mut().filter(|container| container.template.allow.starts_with(&engine)) {
         let template = Arc::make_mut(&mut container.template);
         template.allow = [&access.firewall[..], &template.allow[engine.len()..]].concat();
-        // The replica stays out: it must reach the primary from the address that replication is allowed from.
+        // Only the primary joins the networks. The replica must reach the primary from the address that replication is allowed
+        // from.
         let joined = access.networks.iter().take(Attachment::MAX_PER_POD).filter(|_| container.name == record.name);
         template.attachments.extend(joined.map(|network| Attachment {
             network: network.clone(),
@@ -126,13 +129,14 @@ fn network_range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
     if name.as_str() == DEFAULT { Some(state.cluster.as_ref()?.range) } else { network::by_name(state, name)?.subnet }
 }
 
-/// The ranges of all networks, except physical LANs, which other machines share.
+/// Returns the address ranges of all networks, except physical LANs, which are shared with other machines.
 fn cluster_ranges(state: &ClusterState) -> Vec<Ipv4Net> {
     let further = network::all(state).filter(|(_, network)| network.lan.is_none()).filter_map(|(_, network)| network.subnet);
     state.cluster.iter().map(|cluster| cluster.range).chain(further).collect()
 }
 
-/// The allowed ranges, and those of the clients that stand for a range.
+/// Returns a database's explicitly allowed ranges, plus the ranges of the clients that are a server, a network or the whole
+/// cluster.
 fn allowed_ranges(state: &ClusterState, spec: &Db) -> Vec<Ipv4Net> {
     let of_client = |client: &DbClient| match client {
         DbClient::Cluster => cluster_ranges(state),
@@ -166,7 +170,7 @@ fn access(state: &ClusterState, spec: &Db) -> Access {
     Access { firewall: firewall.into_iter().collect(), networks: networks_to_join(state, &spec.server, &spec.clients) }
 }
 
-/// Whether a client stands for this instance.
+/// Whether a client entry matches this instance.
 fn matches_instance(state: &ClusterState, client: &DbClient, owner: Owner<'_>, placement: &Placement) -> bool {
     match (client, owner) {
         (DbClient::Job(name), Owner::Job(own)) => name == own,
@@ -186,12 +190,12 @@ fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Placement
     }
 }
 
-/// The addresses that a server's own processes connect from: that of its bridge, and that of its tunnel.
+/// Returns the source addresses of connections from a server's own processes: the addresses of its bridge and its tunnel.
 fn server_sources(server: &ServerSpec) -> Vec<Ipv4Addr> {
     vec![server.gateway(), server.subnet.network()]
 }
 
-/// The addresses that an instance connects from.
+/// Returns the source addresses that an instance's connections can have.
 fn instance_sources(state: &ClusterState, owner: Owner<'_>, placement: &Placement) -> Vec<Ipv4Addr> {
     let leased = placement.leases.iter().map(|lease| lease.address);
     match template(state, owner, placement).map_or(NetworkMode::Cluster, |template| template.network) {
@@ -202,7 +206,8 @@ fn instance_sources(state: &ClusterState, owner: Owner<'_>, placement: &Placemen
     }
 }
 
-/// The networks that a database on `server` joins. It never joins a physical LAN, where the firewall has no effect.
+/// Returns the networks that a database on `server` must join to be reachable by its clients. A database never joins a physical
+/// LAN, where the firewall has no effect.
 fn networks_to_join(state: &ClusterState, server: &Name, clients: &[DbClient]) -> BTreeSet<Name> {
     let can_join = |name: &&Name| {
         let found = network::by_name(state, name).zip(state.servers.get(server));

@@ -1,4 +1,4 @@
-//! Finds new backends that name no job, container or service.
+//! Finds newly added backends that refer to a job, container or service that does not exist.
 
 use super::{service_name, workload_name};
 use crate::workload;
@@ -8,29 +8,29 @@ use api::{
 };
 use std::collections::BTreeSet;
 
-/// A backend that names something which does not exist.
+/// A backend that refers to a job, container or service that does not exist.
 #[derive(Debug, PartialEq, Eq)]
 pub struct MissingBackend<'a> {
-    /// The backend.
+    /// The backend's target as the user wrote it.
     pub place: BackendTarget,
-    /// The name in it.
+    /// The name that was not found.
     pub name: String,
-    /// Whether it names a service. Otherwise it names a job or a container.
+    /// Whether the backend refers to a service, as opposed to a job or container.
     pub is_service: bool,
-    /// The names of that kind which exist.
+    /// The existing names of the kind that the backend refers to.
     pub known: BTreeSet<&'a str>,
     /// Whether a job or container has the name of the missing service, or the reverse.
     pub is_other_kind: bool,
 }
 
-/// What a backend refers to in the cluster, whatever its port and spelling.
+/// The workload or service that a backend refers to, regardless of its port and notation.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Reference {
     Workload(String),
     Service(String),
 }
 
-/// None: the backend is an IP address or a name outside the cluster.
+/// Returns the workload or service that a backend refers to, or `None` for an IP address or an external host name.
 fn reference(state: &ClusterState, place: &BackendTarget) -> Option<Reference> {
     match place {
         BackendTarget::Address(_) => None,
@@ -48,7 +48,7 @@ fn site_targets(site: &Site) -> impl Iterator<Item = (&str, BackendTarget)> {
         .filter_map(|(path, to)| if let Destination::Backend(backend) = to { Some((path, backend.place)) } else { None })
 }
 
-/// The backends that refer to something which their balancer, site or path did not refer to before.
+/// Returns the backends that refer to a workload or service that their load balancer, site or path did not refer to before.
 fn added_backends(state: &ClusterState, spec: &Spec, before: Option<&Spec>) -> Vec<(BackendTarget, Reference)> {
     let new = |now: Vec<(&str, BackendTarget)>, old: Vec<(&str, BackendTarget)>| -> Vec<(BackendTarget, Reference)> {
         let old: BTreeSet<_> =
@@ -69,9 +69,10 @@ fn added_backends(state: &ClusterState, spec: &Spec, before: Option<&Spec>) -> V
     changed.flat_map(|(site, old)| new(site_targets(site).collect(), old.into_iter().flat_map(site_targets).collect())).collect()
 }
 
-/// The first backend that `spec` adds to `before`, and that names nothing in the cluster nor one of the `registered` services.
+/// Returns the first backend that `spec` adds to `before` and that refers neither to anything in the cluster nor to one of the
+/// `registered` services.
 ///
-/// A stopped container, a job without instances and a service without healthy instances all exist.
+/// A stopped container, a job without instances and a service without healthy instances all count as existing.
 pub fn missing_backend<'a>(
     state: &'a ClusterState,
     registered: impl Iterator<Item = &'a str>,
@@ -87,7 +88,7 @@ pub fn missing_backend<'a>(
         aliases.extend(template.naming.aliases.iter().chain(attached).map(Name::as_str));
         services.extend(workload.offers().services.keys().map(Name::as_str));
     }
-    // DNS resolves a network alias, but job:NAME does not.
+    // A host name can resolve to a network alias, but a `job:NAME` backend cannot.
     let hosts: BTreeSet<&str> = workloads.union(&aliases).copied().collect();
     added.into_iter().find_map(|(place, reference)| {
         let (name, is_service, known, other) = match reference {

@@ -1,4 +1,5 @@
-//! The addresses behind backends. Balancers get addresses instead of names, so they keep connections open and wait for no DNS cache.
+//! Resolves the backends of load balancers and web servers to addresses. The proxies are given addresses instead of names, so
+//! that they can keep connections open and need not wait for a DNS cache to expire.
 
 pub(crate) mod missing;
 
@@ -22,37 +23,38 @@ use std::{
     net::{Ipv4Addr, SocketAddrV4},
 };
 
-/// One address behind a backend.
+/// One resolved address of a backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// `10.0.4.20:9000`, or a name with a port that the balancer resolves by DNS.
+    /// An address such as `10.0.4.20:9000`, or a host name and port that the load balancer resolves through DNS.
     pub target: String,
     /// The name of the backend, if it has one.
     pub label: Option<Name>,
-    /// Its share of the requests.
+    /// The member's relative share of the requests.
     pub weight: u8,
-    /// It is a fixed address in the cluster at which no healthy container is.
+    /// Whether this is a fixed container address in the cluster that no healthy container currently has.
     pub vacant: bool,
 }
 
 impl Member {
-    /// Its address, unless it is a name.
+    /// Returns the member's socket address, or `None` if the member is a host name.
     pub fn address(&self) -> Option<SocketAddrV4> {
         self.target.parse().ok()
     }
 
-    /// Its host name, unless it is an address.
+    /// Returns the member's host name, or `None` if the member is an IP address.
     pub fn dns_name(&self) -> Option<&str> {
         self.target.split(':').next().filter(|_| self.address().is_none())
     }
 
-    /// What HAProxy calls it. Another address is another name.
+    /// Returns the member's server name in the HAProxy configuration. The name includes the address, so it changes when the
+    /// address does.
     pub fn name(&self) -> String {
         self.label.as_ref().map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
     }
 }
 
-/// Finds members in one snapshot. Each index is built when it is first needed.
+/// Resolves backends to their members in one cluster state. Each index is built on first use.
 pub struct Resolver<'a> {
     state: &'a ClusterState,
     view: OnceCell<ClusterView<'a>>,
@@ -74,13 +76,13 @@ impl<'a> Resolver<'a> {
         self.view.get_or_init(|| ClusterView::new(self.state, Timestamp::default()))
     }
 
-    /// The members of several backends, each address once.
+    /// Resolves several backends to their members, without duplicate addresses.
     pub fn pool(&self, backends: &[Backend]) -> Vec<Member> {
         let mut seen = BTreeSet::new();
         backends.iter().flat_map(|backend| self.members(backend)).filter(|member| seen.insert(member.target.clone())).collect()
     }
 
-    /// The members of one backend.
+    /// Resolves one backend to its members.
     pub fn members(&self, backend: &Backend) -> Vec<Member> {
         let member = |target: String, vacant| Member { target, label: backend.label.clone(), weight: backend.weight, vacant };
         let found = match &backend.place {
@@ -95,7 +97,8 @@ impl<'a> Resolver<'a> {
         found.into_iter().map(|at| member(at.to_string(), false)).collect()
     }
 
-    /// The instances of the service, job or container that a host name means; else the name to ask DNS for.
+    /// Resolves a host name to the instances of the service, job or container that it names. Otherwise returns, as the error, the
+    /// name to look up in DNS.
     fn resolve_host(&self, host: &str, port: u16) -> Result<Vec<SocketAddrV4>, String> {
         if let Some(service) = service_name(host) {
             return Ok(self.resolve_service(&service, Some(port)));
@@ -115,7 +118,7 @@ impl<'a> Resolver<'a> {
 
     fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
         let all = self.workloads.get_or_init(|| {
-            // Jobs come first, and keep a name that they share with their base container.
+            // A job wins over its base container if they have the same name.
             let all: Vec<_> = workload::workloads(self.state).collect();
             all.into_iter().rev().map(|workload| (workload.name.as_str(), workload)).collect()
         });
@@ -136,7 +139,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Whether a container of the cluster's own network can have this address.
+/// Whether a container in the default network can have this address.
 pub fn is_container_address(state: &ClusterState, address: Ipv4Addr) -> bool {
     state.servers.values().any(|server| server.subnet.contains(&address) && server.gateway() != address)
 }
@@ -145,13 +148,13 @@ fn domain(state: &ClusterState) -> &str {
     state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
 }
 
-/// `web` of `web`, `web.app` and `web.internal`.
+/// Extracts the workload name `web` from the host names `web`, `web.app` and `web.internal`.
 fn workload_name<'a>(state: &ClusterState, host: &'a str) -> Option<&'a str> {
     let (name, rest) = host.split_once('.').unwrap_or((host, "app"));
     (rest == "app" || rest == domain(state)).then_some(name)
 }
 
-/// `minio` of `minio.consul` and `minio.service.consul`.
+/// Extracts the service name `minio` from the host names `minio.consul` and `minio.service.consul`.
 fn service_name(host: &str) -> Option<Name> {
     host.strip_suffix(".service.consul").or(host.strip_suffix(".consul"))?.parse().ok()
 }
@@ -174,7 +177,7 @@ fn record_backends(record: &Record) -> Vec<Backend> {
     }
 }
 
-/// A load balancer or web server that finds a container by its name.
+/// Returns a load balancer or web server that has a backend which refers to this container by name.
 pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Record> {
     let names = |backend: &Backend| match &backend.place {
         BackendTarget::Job(name, _) => name == container,
@@ -184,7 +187,7 @@ pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Opt
     proxy_records(state).find(|record| record_backends(record).iter().any(names)).filter(|_| !state.jobs.contains_key(container))
 }
 
-/// Services that backends name.
+/// Returns the names of the discovery services that any backend refers to.
 pub fn backend_services(state: &ClusterState) -> BTreeSet<Name> {
     let service = |backend: Backend| match backend.place {
         BackendTarget::Service(name, _) => Some(name),

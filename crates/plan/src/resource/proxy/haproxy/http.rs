@@ -1,17 +1,19 @@
-//! The HTTP rules of HAProxy: trusted proxies, the redirect to HTTPS, headers and the removal of a prefix.
+//! Generates HAProxy's HTTP rules: trusted proxies, the redirect to HTTPS, headers and prefix stripping.
 
 use api::resource::{
     Lb,
     frontend::proxy::{HeaderRules, HttpOptions, canonical},
 };
 
-/// The most trusted proxies that a request is traced back through. HAProxy has no loops, so each hop is a rule.
+/// The maximum number of trusted proxies that a request is traced back through. HAProxy has no loops, so each hop needs its own
+/// rules.
 const HOPS_MAX: u8 = 8;
-/// Headers that apps trust and that a client could write.
+/// Headers that applications trust and that a client could forge.
 const FORGEABLE: [&str; 7] =
     ["X-Real-IP", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "Proxy"];
 
-/// The file with the trusted ranges. The script reloads HAProxy when a line of its configuration changes, so the name depends on the ranges.
+/// Returns the name and content of the file with the trusted proxy ranges. The name contains a hash of the ranges, because the
+/// control script reloads HAProxy only when a line of its configuration changes.
 pub fn trusted_file(options: &HttpOptions) -> Option<(String, String)> {
     let text: String = options.trusted_proxies.iter().map(|range| format!("{}\n", range.trunc())).collect();
     (!text.is_empty()).then(|| (format!("trusted-{:016x}.lst", crate::resource::fingerprint(text.as_bytes())), text))
@@ -27,7 +29,7 @@ pub fn client_rules(options: &HttpOptions) -> Vec<String> {
             rules.push(format!("set-var(txn.forwarded) str({scheme}) if {trusted} {said}"));
         }
         rules.push("set-var(txn.scheme) var(txn.forwarded)".to_owned());
-        // An entry that is no address ends the search, because no trusted proxy vouches for the entries before it.
+        // An entry that is not an address ends the search, because no trusted proxy vouches for the entries before it.
         rules.push("set-var(txn.hops) int(0)".to_owned());
         for hop in 1..=HOPS_MAX {
             let entry = format!("req.hdr_ip(X-Forwarded-For,-{hop})");
@@ -39,7 +41,8 @@ pub fn client_rules(options: &HttpOptions) -> Vec<String> {
     prefixed("http-request", rules)
 }
 
-/// Rules that redirect a client of plain HTTP. A client of a trusted proxy is sent to that proxy's port 443.
+/// Returns the rules that redirect plain HTTP requests to HTTPS. A client behind a trusted proxy is sent to that proxy's
+/// port 443.
 pub fn https_redirect(https_port: &str) -> Vec<String> {
     let rules = [("", "{ var(txn.forwarded) -m str http }"), (https_port, "{ var(txn.scheme) -m str http }")]
         .into_iter()
@@ -54,13 +57,14 @@ pub fn https_redirect(https_port: &str) -> Vec<String> {
 /// Rules that change the headers and the path of requests, and the headers of responses.
 pub fn rewrites(spec: &Lb) -> Vec<String> {
     let mut request = vec!["del-header Upgrade if { req.hdr(Upgrade) -i h2c }".to_owned()];
-    // With trusted proxies the client is known, and the rest of the list could only mislead an app.
+    // With trusted proxies the client address is already known, and the rest of `X-Forwarded-For` could only mislead an
+    // application.
     if spec.http.trusted_proxies.is_empty() {
         let earlier = "req.fhdr(X-Forwarded-For)";
         request.push(format!("set-var-fmt(txn.earlier) '%[{earlier}], ' if {{ {earlier} -m len gt 0 }}"));
     }
     request.push(remove_spellings(&FORGEABLE));
-    // Some servers read these spellings as the headers that frame the body.
+    // Some backends treat these spellings as `Content-Length` and `Transfer-Encoding`, which frame the body.
     request.extend(["Content_Length", "Transfer_Encoding"].map(|name| format!("del-header {name}")));
     let own = ["X-Real-IP %[src]", "X-Forwarded-For %[var(txn.earlier)]%[src]", "X-Forwarded-Proto %[var(txn.scheme)]"];
     request.extend(own.map(|header| format!("set-header {header}")));
@@ -78,7 +82,8 @@ pub fn rewrites(spec: &Lb) -> Vec<String> {
         .collect()
 }
 
-/// The backend's redirects get the prefix back, unless the app has added it itself.
+/// Adds the rules that strip `prefix` from request paths and restore it in the backend's redirects, unless the application has
+/// already added it.
 fn strip_prefix(prefix: &str, request: &mut Vec<String>, response: &mut Vec<String>) {
     let (pattern, stripped) = (prefix.replace('.', "[.]"), "{ var(txn.origin) -m found }");
     let dots = r"'(/|%2f|%5c|\x5c)([.]|%2e){2}(/|%2f|%5c|\x5c|;|$)'";
@@ -97,7 +102,8 @@ fn strip_prefix(prefix: &str, request: &mut Vec<String>, response: &mut Vec<Stri
     ]);
 }
 
-/// A rule that removes headers in every spelling that an app takes for the same name.
+/// Returns a rule that removes the headers in every spelling, with hyphens or underscores, that an application may treat as the
+/// same name.
 fn remove_spellings(names: &[&str]) -> String {
     let pattern = |name: &&str| canonical(name).replace('-', "[-_]");
     format!("del-header '^({})$' -m reg", names.iter().map(pattern).collect::<Vec<_>>().join("|"))
@@ -110,7 +116,7 @@ fn header_rules(rules: &HeaderRules) -> impl Iterator<Item = String> {
     })
 }
 
-/// A user's text as one word that is neither a variable nor a log format.
+/// Quotes user input as a single HAProxy argument, so that it is not interpreted as a variable or a log format.
 fn quoted(value: &str) -> String {
     format!("'{}'", value.replace('%', "%%").replace('\'', r"'\''"))
 }

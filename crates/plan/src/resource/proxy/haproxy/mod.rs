@@ -1,4 +1,5 @@
-//! The configuration of HAProxy. Every name and path in it was validated: none means anything to HAProxy.
+//! Generates the HAProxy configuration. All names and paths have already been validated, so none contains characters that are
+//! special to HAProxy.
 
 mod http;
 
@@ -6,12 +7,13 @@ use super::backends::Member;
 use crate::resource::config_dir::{ConfigDir, Https, ca_file, https_port_suffix};
 use api::resource::{Lb, frontend::backend::Scheme, lb::Traffic};
 
-/// A backend is checked each second, and is out 200 ms after its first failure if that repeats.
+/// The health check options. A backend is checked every second, and is marked down if a failed check fails again 200 ms later.
 const HEALTH_CHECK_OPTIONS: &str = "check inter 1s fastinter 200ms fall 2 rise 1";
-/// Buffers with room for the largest set of header rules. By default HAProxy reserves 1 kB for them, and answers 500 when that is too little.
+/// Buffer settings that fit the largest allowed set of header rules. By default HAProxy reserves 1 kB for header rewrites, and
+/// returns status 500 when that is too little.
 const HEADER_BUFFER_SETTINGS: &str = "global\n    tune.bufsize 26624\n    tune.maxrewrite 11264\n\n";
 
-/// All its files.
+/// Generates the files of an HAProxy load balancer: its configuration, certificates and control script.
 pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
     let mut dir = ConfigDir::new(include_str!("control.sh"));
     let threads = spec.workers.map(|workers| format!("global\n    nbthread {workers}\n\n")).unwrap_or_default();
@@ -72,7 +74,8 @@ fn http_frontend(spec: &Lb, https: Https<'_>) -> Vec<String> {
     lines
 }
 
-/// The server options for the protocol of the backends. `dns_name` is the server's own name, if it has one.
+/// Returns the options of a `server` line that select the backends' protocol and TLS settings. `dns_name` is the backend's host
+/// name, if it has one.
 fn transport(spec: &Lb, dns_name: Option<&str>) -> String {
     let scheme = spec.scheme();
     let mut text = String::new();
@@ -105,11 +108,12 @@ fn backend(spec: &Lb, pool: &[Member]) -> String {
         let host = spec.http.host_header().or(spec.url.as_deref()).unwrap_or("localhost").trim_start_matches("*.");
         lines.extend(["option httpchk".to_owned(), format!("http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {host}")]);
     }
-    // The comment makes a change of this option a reload: the script compares only the weights of running servers.
+    // Repeating the options in a comment forces a reload when they change. For running servers, the control script compares only
+    // the weights.
     let proxy = if spec.proxy_protocol { " send-proxy-v2 check-send-proxy" } else { "" };
     lines.push(format!("# {HEALTH_CHECK_OPTIONS}{proxy}{}", transport(spec, None)));
     lines.extend(pool.iter().map(|member| {
-        // The runtime API adds no server that has to be resolved.
+        // HAProxy's runtime API cannot add a server whose name has to be resolved.
         let how = if member.address().is_some() { "# dynamic" } else { "resolvers dns resolve-prefer ipv4 init-addr none" };
         let transport = transport(spec, member.dns_name());
         format!(

@@ -1,14 +1,16 @@
-//! The header and timeout directives of Nginx.
+//! Generates the header and timeout directives of Nginx.
 //!
-//! A block that has one `proxy_set_header`, `proxy_hide_header` or `add_header` inherits none of that kind, so each function writes a
-//! complete set.
+//! A block that has one `proxy_set_header`, `proxy_hide_header` or `add_header` inherits no others of that kind, so each function
+//! writes a complete set.
 
 use super::trusted_proxies::TrustedProxies;
 use api::resource::frontend::proxy::{CONNECT_TIMEOUT, HeaderRules, HttpOptions, IDLE_TIMEOUT, canonical};
 
-/// Headers that apps trust and that a client could write. Their spellings with underscores are removed too.
+/// Headers that are removed from requests, because applications trust them and a client could forge them. Their spellings with
+/// underscores are removed too.
 const REMOVED: [&str; 4] = ["X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "Proxy"];
-/// Some servers read these spellings as the headers that frame the body.
+/// Spellings that some backends treat as `Content-Length` and `Transfer-Encoding`, which frame the body. They are removed from
+/// requests.
 const FALSE_FRAMING: [&str; 2] = ["Content_Length", "Transfer_Encoding"];
 
 /// The Nginx module that talks to a backend.
@@ -19,7 +21,7 @@ pub enum Module {
 }
 
 impl Module {
-    /// The first word of its directives.
+    /// Returns the prefix of the module's directives, such as `proxy` in `proxy_pass`.
     pub const fn directive_prefix(self) -> &'static str {
         match self {
             Self::Proxy => "proxy",
@@ -28,7 +30,8 @@ impl Module {
     }
 }
 
-/// The headers of requests to a backend. `prefix` is the path that was removed from the request.
+/// Generates the directives that set the headers of requests to a backend. `prefix` is the path that was stripped from the
+/// request.
 pub fn request(module: Module, trust: &TrustedProxies, rules: &HeaderRules, prefix: Option<&str>) -> String {
     let scheme = trust.scheme();
     let mut own = vec![
@@ -55,9 +58,10 @@ pub fn request(module: Module, trust: &TrustedProxies, rules: &HeaderRules, pref
     text
 }
 
-/// The headers of responses, including those that Nginx makes itself.
+/// Generates the directives that set response headers, including on responses that Nginx itself produces.
 ///
-/// Apache advertises HTTP/2 with an `Upgrade` header, which clients reject in HTTP/2. So only a 101 response keeps that header.
+/// Apache advertises HTTP/2 with an `Upgrade` header, which clients reject in HTTP/2. Only a 101 response therefore keeps that
+/// header.
 pub fn response(rules: &HeaderRules) -> String {
     let mut text =
         "add_header Connection $closing;\nadd_header Upgrade $accepted_upgrade always;\nproxy_hide_header Upgrade;\n".to_owned();
@@ -68,7 +72,7 @@ pub fn response(rules: &HeaderRules) -> String {
     text
 }
 
-/// Every timeout that can end a request.
+/// Generates the directives for every timeout that can end a request.
 pub fn timeouts(options: &HttpOptions) -> String {
     let (idle, connect) = (options.idle_timeout.unwrap_or(IDLE_TIMEOUT).0, options.connect_timeout.unwrap_or(CONNECT_TIMEOUT).0);
     let idle = ["client_body", "send", "proxy_read", "proxy_send", "grpc_read", "grpc_send"].map(|name| (name, idle));
@@ -76,12 +80,13 @@ pub fn timeouts(options: &HttpOptions) -> String {
     idle.iter().chain(&connect).map(|(name, millis)| format!("{name}_timeout {millis}ms;\n")).collect()
 }
 
-/// A user's text as one word. Nginx has no escape for the dollar sign, so `common.conf` defines a variable that holds one.
+/// Quotes user input as a single Nginx argument. Nginx has no escape for the dollar sign, so `common.conf` defines a variable
+/// that holds one.
 fn quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "${dollar}"))
 }
 
-/// The names that differ from this one only in hyphens and underscores.
+/// Returns the header names that differ from `name` only in hyphens and underscores.
 fn other_spellings(name: &str) -> Vec<String> {
     let mut parts = name.split(['-', '_']);
     let first = vec![parts.next().unwrap_or_default().to_owned()];

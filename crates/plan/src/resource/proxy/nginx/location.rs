@@ -1,4 +1,4 @@
-//! The locations of a host in Nginx: one for each path, with its backend or redirect.
+//! Generates the Nginx `location` blocks of a host: one for each path, with its backend or redirect.
 
 use super::{
     Host, Route, block, fingerprint,
@@ -9,7 +9,7 @@ use super::{
 };
 use api::resource::{frontend::proxy::HttpOptions, webserver::target_path};
 
-/// A change of the path of requests: `prefix` is replaced by `base`. Neither ends with a slash, and either may be empty.
+/// A rewrite of the request path that replaces `prefix` with `base`. Neither ends with a slash, and either may be empty.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rewrite<'a> {
     prefix: &'a str,
@@ -17,7 +17,7 @@ pub struct Rewrite<'a> {
 }
 
 impl<'a> Rewrite<'a> {
-    /// The change that a route at this path makes, if any.
+    /// Returns the rewrite that a route at this path needs, if any.
     pub fn for_route(path: &'a str, route: &'a Route) -> Option<Self> {
         let Route::Pool(pool) = route else { return None };
         let base = pool.path.as_deref()?.trim_end_matches('/');
@@ -28,9 +28,10 @@ impl<'a> Rewrite<'a> {
         format!("$uri_{:016x}", fingerprint(format!("{} {}", self.prefix, self.base).as_bytes()))
     }
 
-    /// The definition of the new URI. A path after `proxy_pass` would decode `%2F`, so the URI is cut from the request line.
+    /// Generates the `map` block that defines the rewritten URI. The URI is taken from the raw request line, because a path after
+    /// `proxy_pass` would decode `%2F`.
     ///
-    /// The variable is empty for a path with dot segments, which could leave the base.
+    /// The variable is empty for a path with `..` segments, which could escape the base.
     pub fn map(self) -> String {
         let (prefix, base) = (escaped(self.prefix), self.base);
         let dots = r"~*^[^?]*(?:/|%2f|%5c|\x5c)(?:\.|%2e){2}(?:/|%2f|%5c|\x5c|[?;]|$)";
@@ -38,7 +39,8 @@ impl<'a> Rewrite<'a> {
         block(&format!("map $request_uri {}", self.variable()), &format!("\"{dots}\" '';\n\"{own}\" {base}/$1;\n"))
     }
 
-    /// Makes the opposite change in the backend's redirects, unless the app has added the prefix itself.
+    /// Generates the directives that reverse the rewrite in the backend's redirects, unless the application has already added the
+    /// prefix.
     fn redirects(self, trust: &TrustedProxies) -> String {
         let Self { prefix, base } = self;
         let own = format!("{}://$host$asked_port", trust.scheme());
@@ -57,7 +59,8 @@ fn escaped(path: &str) -> String {
     path.replace('.', "[.]")
 }
 
-/// The locations of a host. `inherited` is the trust that the request headers of the `http` block were written for.
+/// Generates all `location` blocks of a host. `inherited` is the set of trusted proxies that the request headers of the `http`
+/// block were generated for.
 pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
@@ -98,7 +101,8 @@ fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &TrustedPr
     block(&format!("if ({uri} = '')"), "return 400;\n") + &rewrite.redirects(trust) + &upstream.pass(&uri)
 }
 
-/// `/api` is itself and what is below it, but not `/apiary`. A redirect to a path below its own applies to its own path alone.
+/// Returns the `location` patterns for a path. `/api` matches itself and the paths below it, but not `/apiary`. A redirect whose
+/// target is below its own path matches only that exact path.
 fn matchers(host: &Host<'_>, path: &str, route: &Route) -> Vec<String> {
     let below = format!("{path}/");
     match route {
@@ -117,7 +121,7 @@ fn redirect(host: &Host<'_>, path: &str, target: &str) -> String {
     guard.unwrap_or_default() + &permanent_redirect(&format!("{target}{}", if is_origin { "$request_uri" } else { "" }))
 }
 
-/// Whether the redirect at `path` would itself answer for its target.
+/// Whether the redirect at `path` would also match its own target, and so cause a redirect loop.
 fn loops(host: &Host<'_>, path: &str, target: &str) -> bool {
     let covers = |own: &&str| target_path(target).strip_prefix(*own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     target.starts_with('/') && host.routes.iter().map(|(own, _)| *own).filter(covers).max_by_key(|own| own.len()) == Some(path)

@@ -1,4 +1,5 @@
-//! The configuration of Nginx, for web servers and load balancers. Every name and path in it was validated: none means anything to Nginx.
+//! Generates the Nginx configuration for web servers and load balancers. All names and paths have already been validated, so none
+//! contains characters that are special to Nginx.
 
 mod headers;
 mod location;
@@ -23,23 +24,25 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 use trusted_proxies::TrustedProxies;
 use upstream::Upstream;
 
-/// See `apply` in the script, and `$tick` in `common.conf`.
+/// Directives that make Nginx close HTTP/1 keep-alive connections with `Connection: close` ahead of a reload. See `apply` in
+/// `control.sh`, and `$tick` in `common.conf`.
 const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
-/// Nginx 1.25 prefers the directive `http2` and warns of this parameter, but earlier versions know nothing else.
+/// The `listen` directive for HTTPS. Nginx 1.25 deprecates the `http2` parameter in favour of a directive, but earlier versions
+/// support only the parameter.
 const LISTEN_HTTPS: &str = "listen 443 ssl http2";
 
-/// One Nginx.
+/// The settings from which the configuration of one Nginx is generated.
 #[derive(Default)]
 pub struct Nginx<'a> {
     /// The port for plain HTTP.
     pub port: u16,
-    /// That port speaks HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot speak both on one port.
+    /// Whether the plain port uses HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot serve both on one port.
     pub plain_http2: bool,
-    /// What follows the host in a redirect to HTTPS.
+    /// The `:PORT` suffix for redirects to HTTPS, or an empty string for port 443.
     pub https_port: String,
-    /// The first host answers for any name.
+    /// Whether the first host also serves requests for any other host name.
     pub any_name: bool,
-    /// The directive that chooses a member. Default: round robin.
+    /// The directive that selects the load-balancing method. `None` means round robin.
     pub mode: Option<&'a str>,
     pub workers: Option<u8>,
     pub resolvers: &'a [Ipv4Addr],
@@ -49,17 +52,17 @@ pub struct Nginx<'a> {
     pub hosts: Vec<Host<'a>>,
 }
 
-/// One host name.
+/// A virtual host: one host name with its certificate and routes.
 pub struct Host<'a> {
     pub name: &'a str,
     pub https: Https<'a>,
-    /// Its limits, users and HTTP options.
+    /// The site spec with the host's limits, users and HTTP options.
     pub site: Option<&'a Site>,
-    /// By path; the empty one is the whole site.
+    /// The routes by path. The empty path stands for the whole site.
     pub routes: Vec<(&'a str, Route)>,
 }
 
-/// What answers for a path.
+/// The handler of a path: a pool of backends, or a redirect.
 pub enum Route {
     Pool(Pool),
     Redirect(String),
@@ -69,12 +72,12 @@ pub enum Route {
 pub struct Pool {
     pub members: Vec<Member>,
     pub scheme: Scheme,
-    /// The path that replaces the route's own. None: requests pass unchanged.
+    /// The path that replaces the route's path in requests. With `None`, the path is passed on unchanged.
     pub path: Option<String>,
 }
 
 impl Nginx<'_> {
-    /// All its files.
+    /// Generates the files for this Nginx: its configuration, certificates, password files and control script.
     pub fn config_dir(&self) -> ConfigDir {
         let mut dir = ConfigDir::new(include_str!("control.sh"));
         let workers = self.workers.map_or("auto".to_owned(), |workers| workers.to_string());
@@ -92,7 +95,7 @@ impl Nginx<'_> {
         dir
     }
 
-    /// What differs from one Nginx to another.
+    /// Generates the part of the `http` block that depends on the settings, as opposed to the fixed `common.conf`.
     pub fn sites(&self) -> String {
         let mut text =
             if self.log { "access_log /dev/stdout combined buffer=64k flush=1s;\n" } else { "access_log off;\n" }.to_owned();
@@ -119,7 +122,7 @@ impl Nginx<'_> {
         text
     }
 
-    /// The variables and header directives that hosts share.
+    /// Generates the variables and header directives that all hosts share.
     fn shared_directives(&self, trust: &TrustedProxies) -> String {
         let trusts: BTreeSet<TrustedProxies> =
             self.hosts.iter().filter_map(|host| self.own_trust(host)).chain([trust.clone()]).collect();
@@ -132,13 +135,13 @@ impl Nginx<'_> {
         text + &headers::response(&none.response_headers) + &headers::timeouts(&none) + &trust.real_ip()
     }
 
-    /// The proxies that a host trusts, if it adds any to those of the whole Nginx.
+    /// Returns the proxies that a host trusts, if it adds any to those that all hosts trust.
     fn own_trust(&self, host: &Host<'_>) -> Option<TrustedProxies> {
         let own = &host.site?.http.trusted_proxies;
         (!own.is_empty()).then(|| TrustedProxies::from_lists(&[self.trusted_proxies, own]))
     }
 
-    /// Sites with the same members share an upstream, and so its open connections.
+    /// Generates the `upstream` blocks. Sites with the same members share an upstream, and therefore its open connections.
     fn upstreams(&self) -> String {
         let mut blocks = BTreeSet::new();
         for host in &self.hosts {
@@ -149,7 +152,7 @@ impl Nginx<'_> {
         blocks.iter().map(|block| format!("\n{block}")).collect()
     }
 
-    /// The servers of a host. `wildcards` are the hosts such as `*.example.org` that have a certificate.
+    /// Generates the `server` blocks of a host. `wildcards` are the hosts such as `*.example.org` that have a certificate.
     fn servers(&self, host: &Host<'_>, inherited: &TrustedProxies, wildcards: &[&Host<'_>]) -> String {
         let own = self.own_trust(host);
         let trust = own.as_ref().unwrap_or(inherited);
@@ -173,7 +176,7 @@ impl Nginx<'_> {
             }
             return server(&(plain + &https(host)), &(host.response_headers() + &redirect + &body));
         }
-        // Without a server of its own on port 443, the host would be answered by the wildcard's app.
+        // The host needs its own `server` block on port 443, or its HTTPS requests would go to the wildcard's backend.
         let wildcard = wildcards
             .iter()
             .filter(|wildcard| host.name.ends_with(&wildcard.name[1..]))
@@ -201,7 +204,7 @@ impl Host<'_> {
         self.routes.iter().filter_map(|(path, route)| if let Route::Pool(pool) = route { Some((*path, pool)) } else { None })
     }
 
-    /// The response headers for answers that no location gives.
+    /// Generates the response header directives for responses that are sent outside any `location` block.
     fn response_headers(&self) -> String {
         let rules = self.site.map(|site| &site.http.response_headers).filter(|rules| !rules.is_empty());
         rules.map(headers::response).unwrap_or_default()
@@ -227,17 +230,19 @@ impl Route {
     }
 }
 
-/// A block with its lines indented.
+/// Formats a configuration block with an indented body.
 fn block(head: &str, body: &str) -> String {
     body.lines().fold(format!("{head} {{\n"), |text, line| text + "    " + line + "\n") + "}\n"
 }
 
-/// A server that refuses handshakes. A client that reuses another site's connection gets status 421, and so tries a new one.
+/// Generates a `server` block that rejects TLS handshakes. A client that reuses another site's connection gets status 421, which
+/// makes it open a new one.
 fn reject_https(listen: &str) -> String {
     format!("\n{}", block("server", &format!("{listen};\nssl_reject_handshake on;\nreturn 421;\n")))
 }
 
-/// Redirects with status 308, which keeps the method and the body. GET and HEAD get 301, which old clients know too.
+/// Generates a redirect with status 308, which preserves the method and the body. GET and HEAD get 301, which old clients also
+/// support.
 fn permanent_redirect(target: &str) -> String {
     block("if ($redirect_status = 301)", &format!("return 301 \"{target}\";\n")) + &format!("return 308 \"{target}\";\n")
 }

@@ -1,9 +1,10 @@
-//! Tests of the servers and upstreams that Nginx gets.
+//! Tests of the generated Nginx `server` and `upstream` blocks.
 
 use super::*;
 use api::resource::Tls;
 
-/// The servers on port 443 of hosts that have a certificate or not, as `name certificate`.
+/// Generates the configuration for `hosts`, each a name and whether it has a certificate. Returns the `server` blocks on port
+/// 443, each summarised as `name certificate`.
 fn https_servers(hosts: &[(&str, bool)]) -> Vec<String> {
     let tls = Tls { certificate: "c".into(), key: Default::default() };
     let hosts = hosts.iter().map(|&(name, secure)| Host {

@@ -1,9 +1,10 @@
-//! Trusted proxies in Nginx: the client's address and scheme, and the redirect to HTTPS that depends on them.
+//! Generates the Nginx directives for trusted proxies: the client's address and scheme, and the redirect to HTTPS that depends on
+//! them.
 
 use super::{fingerprint, permanent_redirect};
 use ipnet::IpNet;
 
-/// A set of trusted proxies. Each set has its own variables, which are named after its ranges.
+/// A set of trusted proxies. Each set has its own Nginx variables, whose names contain a hash of its ranges.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TrustedProxies {
     ranges: Vec<IpNet>,
@@ -11,7 +12,7 @@ pub struct TrustedProxies {
 }
 
 impl TrustedProxies {
-    /// The union of these lists.
+    /// Creates the union of several lists of address ranges.
     pub fn from_lists(lists: &[&[IpNet]]) -> Self {
         let ranges = IpNet::aggregate(&lists.concat());
         let text: String = ranges.iter().map(|range| format!("{range} ")).collect();
@@ -23,7 +24,8 @@ impl TrustedProxies {
         self.ranges.is_empty()
     }
 
-    /// The definitions of its variables. The first entry of `X-Forwarded-Proto` is the scheme that the client used.
+    /// Generates the definitions of this set's Nginx variables. The first entry of `X-Forwarded-Proto` is taken as the client's
+    /// scheme.
     pub fn variables(&self, https_port: &str) -> String {
         if self.is_empty() {
             return String::new();
@@ -43,17 +45,19 @@ impl TrustedProxies {
         self.ranges.iter().map(|range| format!("set_real_ip_from {range};\n")).collect()
     }
 
-    /// The variable with the scheme that the client used.
+    /// Returns the Nginx variable that holds the scheme that the client used.
     pub fn scheme(&self) -> String {
         if self.is_empty() { "$scheme".to_owned() } else { format!("$scheme_{}", self.id) }
     }
 
-    /// The variable for `X-Forwarded-For`. Once the client is known, the rest of the list could only mislead an app.
+    /// Returns the Nginx variable to send as `X-Forwarded-For`. With trusted proxies that is only the client's address, because
+    /// the rest of the list could mislead an application.
     pub fn forwarded_for(&self) -> &'static str {
         if self.is_empty() { "$proxy_add_x_forwarded_for" } else { "$remote_addr" }
     }
 
-    /// The directives that redirect a client of plain HTTP. A client of a trusted proxy is sent to that proxy's port 443.
+    /// Generates the directives that redirect plain HTTP requests to HTTPS. A client behind a trusted proxy is sent to that
+    /// proxy's port 443.
     pub fn https_redirect(&self, https_port: &str) -> String {
         if self.is_empty() {
             return permanent_redirect(&format!("https://$host{https_port}$request_uri"));

@@ -1,4 +1,5 @@
-//! How Nginx reaches the members of a pool: directly, or through a relay that resolves a name.
+//! Generates Nginx `upstream` blocks. Nginx reaches a pool's members directly, or through a local relay server that resolves a
+//! host name.
 
 use super::{
     Pool, block, fingerprint,
@@ -7,15 +8,16 @@ use super::{
 use crate::resource::{config_dir::ca_file, proxy::backends::Member};
 use api::resource::frontend::proxy::{HttpOptions, IDLE_TIMEOUT_MAX};
 
-/// The most intermediate certificates in the chain of a backend. Nginx's default is one.
+/// The maximum number of intermediate certificates in a backend's chain. Nginx's default is one.
 const CHAIN_DEPTH_MAX: u8 = 10;
 
-/// A pool with the options of one route.
+/// A pool of backends together with the HTTP options of one route.
 pub struct Upstream<'a> {
     pool: &'a Pool,
     options: &'a HttpOptions,
     host: &'a str,
-    /// TLS is a setting of the whole pool. So if a relay speaks it for one member, relays speak it for all.
+    /// Whether every member is reached through a relay. TLS is a setting of the whole pool, so if a relay handles TLS for one
+    /// member, relays must handle it for all.
     relays_all: bool,
 }
 
@@ -25,12 +27,12 @@ impl<'a> Upstream<'a> {
         Self { pool, options, host, relays_all }
     }
 
-    /// The module that speaks the pool's protocol.
+    /// Returns the Nginx module that handles the pool's protocol.
     pub const fn module(&self) -> Module {
         if self.pool.scheme.is_grpc() { Module::Grpc } else { Module::Proxy }
     }
 
-    /// The directives that send a request to the pool, with this URI instead of its own unless that is empty.
+    /// Generates the directives that pass a request to the pool. A non-empty `uri` replaces the request's URI.
     pub fn pass(&self, uri: &str) -> String {
         let (scheme, tls) = if self.relays_all {
             (if self.pool.scheme.is_grpc() { "grpc" } else { "http" }, String::new())
@@ -40,10 +42,11 @@ impl<'a> Upstream<'a> {
         format!("{tls}{}_pass {scheme}://{}{uri};\n", self.module().directive_prefix(), self.name())
     }
 
-    /// The `upstream` block and those of its relays. Equal blocks have equal names.
+    /// Generates the `upstream` block and the `server` blocks of its relays. Identical blocks get identical names.
     pub fn blocks(&self, mode: Option<&str>) -> Vec<String> {
         let mode = mode.map(|mode| format!("{mode};\n")).unwrap_or_default();
-        // Shorter than the 5 s of Apache and Node, so that no backend closes a connection while a request is on its way.
+        // The keep-alive timeout is shorter than the 5 s of Apache and Node, so that no backend closes a connection while a
+        // request is in flight.
         let own = block(
             &format!("upstream {}", self.name()),
             &format!("{mode}{}keepalive 128;\nkeepalive_timeout 4s;\n", self.members()),
@@ -55,13 +58,15 @@ impl<'a> Upstream<'a> {
         relays.chain([own]).collect()
     }
 
-    /// Routes with the same name share open connections. So the name depends on the protocol and on how a connection was verified.
+    /// Returns the upstream's name. Routes with the same upstream name share open connections, so the name depends on the
+    /// protocol and on the TLS verification settings.
     fn name(&self) -> String {
         let identity = format!("{}{}{}", self.pool.scheme.as_str(), self.tls(None), self.members());
         format!("pool{:016x}", fingerprint(identity.as_bytes()))
     }
 
-    /// Vacant members are marked as down, unless all are: then trying them costs nothing.
+    /// Generates the `server` lines of the upstream. Members without a healthy container are marked as down, unless that applies
+    /// to all of them, in which case trying them costs nothing.
     fn members(&self) -> String {
         let any = self.pool.members.iter().any(|member| !member.vacant);
         let line = |member: &Member| {
@@ -87,11 +92,11 @@ impl<'a> Upstream<'a> {
         lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().directive_prefix())).collect()
     }
 
-    /// The body of a member's relay server, if it needs one.
+    /// Generates the body of a member's relay server, if the member needs one.
     ///
-    /// An upstream resolves a name once, and keeps Nginx from starting when that fails. So a name has a server of its own, which resolves
-    /// it for each request, and closes the connection on failure, so that the next member is tried. The route's idle timeout applies in
-    /// front of the relay, which therefore has the longest one.
+    /// An upstream resolves a host name only once, and Nginx does not start if that fails. Each host name therefore gets a relay
+    /// server, which resolves it for each request and closes the connection on failure, so that the next member is tried. The
+    /// route's idle timeout applies in front of the relay, so the relay itself uses the maximum.
     fn relay(&self, member: &Member) -> Option<String> {
         if member.address().is_some() && !self.relays_all {
             return None;

@@ -1,4 +1,4 @@
-//! A floating IP is a container of keepalived on each of its servers, in the server's own network.
+//! Expands a floating IP into a keepalived container on each of its servers, in the host network.
 
 use super::instances;
 use crate::resource::{Expansion, config_dir::ConfigDir, container_spec, part_name};
@@ -10,12 +10,14 @@ use api::{
 };
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Priority of the preferred holder. A backup waits the longer the lower its own is (RFC 3768, 6.1), so all are high.
+/// The VRRP priority of the preferred server. All priorities are high, because a backup with a lower priority waits longer before
+/// it takes over (RFC 3768, 6.1).
 const PRIORITY: usize = 250;
-/// Subtracted from the priority of a server whose Nginx or HAProxy does not answer. It is more than the span of all priorities.
+/// The amount subtracted from the priority of a server whose Nginx or HAProxy does not respond. It exceeds the spread of all
+/// priorities.
 const UNRESPONSIVE_PENALTY: usize = 100;
 
-/// Refuses an address that is taken or changes, and chooses the virtual router id.
+/// Rejects a floating IP whose address is already in use or has changed, and chooses its VRRP virtual router id.
 pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
     spec.servers.iter().try_for_each(|server| container_name(name, server).map(drop))?;
     if before.is_some_and(|before| before.address != spec.address) {
@@ -38,7 +40,8 @@ fn container_name(name: &Name, server: &Name) -> Result<Name> {
     part_name(name, format_args!("vrrp-{server}"))
 }
 
-/// What it comes to. A server that has left the cluster has no container, and one that is drained has the lowest priority.
+/// Expands a floating IP into its keepalived containers. A server that has left the cluster gets no container, and a draining
+/// server gets the lowest priority.
 pub fn expand(state: &ClusterState, record: &Record, spec: &Vip) -> Expansion {
     let mut out = Expansion::default();
     let mut servers: Vec<_> = spec.servers.iter().filter_map(|server| state.servers.get(server)).collect();
@@ -58,10 +61,12 @@ pub fn expand(state: &ClusterState, record: &Record, spec: &Vip) -> Expansion {
     out
 }
 
-/// Only VRRP 2 has authentication, and its shortest interval is a second. A backup takes over after two missed advertisements.
+/// Generates `keepalived.conf`. It uses VRRP 2, the only version with authentication, whose shortest interval is one second. A
+/// backup takes over after two missed advertisements.
 ///
-/// `program` is the address of the Nginx or HAProxy on this server. The kernel accepts connections for one that hangs, so it must also
-/// answer a request. A failure only lowers the priority: when all servers are slow, one of them still holds the address.
+/// `program` is the address of the Nginx or HAProxy on this server. The kernel accepts connections even for a hung process, so
+/// the program must also answer a request. A failure only lowers the priority, so that one server still holds the address when
+/// all are slow.
 fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ipv4Addr>) -> String {
     let (script, own, priority) = (control_command(&[]).concat(), servers[rank], PRIORITY - rank * 10);
     let Vip { address, router, checks, .. } = spec;
@@ -110,7 +115,8 @@ fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ip
     )
 }
 
-/// A block with a line for each entry. keepalived takes no empty one.
+/// Formats a configuration block with one line per entry. Returns an empty string if there are no entries, because keepalived
+/// rejects empty blocks.
 fn block(name: &str, entries: impl Iterator<Item = String>) -> String {
     let lines: String = entries.map(|entry| format!("        {entry}\n")).collect();
     if lines.is_empty() { lines } else { format!("    {name} {{\n{lines}    }}\n") }

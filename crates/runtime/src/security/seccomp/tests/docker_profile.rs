@@ -1,10 +1,10 @@
-//! The filter beside Docker's default profile (moby/profiles, `seccomp/default.json`, of summer 2026), for every call that Intel's machines have.
-//! What the profile says stands here as facts; wherever we differ, it is listed with the reason.
+//! Compares the filter with Docker's default profile (moby/profiles, `seccomp/default.json`, as of summer 2026) for every x86-64
+//! system call. The profile's rules are copied here, and each difference is listed with its reason.
 
 use super::*;
 use api::spec::{ALL_CAPABILITIES, CAPABILITIES};
 
-/// Allowed by the profile to who holds one of the capabilities named.
+/// The calls that Docker's profile allows only with one of the named capabilities.
 const WITH_A_CAPABILITY: [(&str, &str); 14] = [
     ("DAC_READ_SEARCH", "open_by_handle_at"),
     (
@@ -26,12 +26,12 @@ const WITH_A_CAPABILITY: [(&str, &str); 14] = [
     ("BPF", "bpf"),
 ];
 
-/// Allowed by the profile to nobody. All others are allowed to everybody, some with certain arguments only.
+/// The calls that Docker's profile never allows. It allows all remaining calls, some only with certain arguments.
 const ALWAYS_DENIED: &str = "_sysctl add_key afs_syscall create_module file_getattr file_setattr get_kernel_syms getpmsg io_uring_enter
     io_uring_register io_uring_setup kexec_file_load kexec_load keyctl migrate_pages move_pages nfsservctl open_tree_attr pivot_root putpmsg
     query_module request_key security swapoff swapon sysfs tuxcall uprobe uselib userfaultfd ustat vserver";
 
-/// Where we differ: calls that we allow and the profile does not, and why.
+/// The calls that Roost allows and Docker's profile does not, each with the reason.
 const EXTRA_ALLOWED: [(&str, &str); 4] = [
     ("file_getattr file_setattr uprobe", "newer than the profile, which allows the older ways to the same: ioctl, uretprobe"),
     ("open_tree_attr", "newer than the profile; open_tree and mount_setattr in one, for who has these"),
@@ -52,7 +52,7 @@ fn profile_allows(call: &str, held: u64) -> bool {
     !is_listed(ALWAYS_DENIED, call) && (with.peek().is_none() || with.any(|(capability, _)| held & bit(capability) != 0))
 }
 
-/// Nothing, what containers have, that and one more of each, and everything.
+/// Returns the capability masks to test: none, the default set, all, and the default set plus each single capability.
 fn capability_masks() -> Vec<u64> {
     let more = (0..CAPABILITIES.len()).map(|number| capabilities::DEFAULT | 1 << number);
     [0, capabilities::DEFAULT, ALL_CAPABILITIES].into_iter().chain(more).collect()
@@ -78,7 +78,7 @@ fn every_call_has_the_same_verdict_as_in_docker() {
     assert_eq!(used.len(), EXTRA_ALLOWED.len(), "a difference is gone, and its line can go too");
 }
 
-/// What the profile says of a call's first argument.
+/// Asserts that the filter agrees with Docker's rule `theirs` for each value of the call's first argument.
 fn assert_same_verdicts(call: u32, held: u64, values: impl IntoIterator<Item = u32>, theirs: impl Fn(u32) -> bool) {
     let code = compile_for(&X86_64, held, false);
     for value in values {
@@ -95,7 +95,7 @@ fn arguments_decide_as_they_do_in_docker() {
         assert_same_verdicts(X86_64.clone, held, bits(), |flag| admin || flag & 0x7E02_0000 == 0);
         let harmless = [0, 8, 0x20000, 0x20008, u32::MAX];
         assert_same_verdicts(X86_64.personality, held, bits().chain(harmless), |value| harmless.contains(&value));
-        // DECnet, Econet, ATM, IrDA, WANPIPE, ISDN, CAIF, ciphers, the hypervisor, and what there is not yet.
+        // DECnet, Econet, ATM, IrDA, WANPIPE, ISDN, CAIF, AF_ALG and AF_VSOCK are denied, as are families from 46 up.
         let refused = [12, 19, 20, 23, 25, 34, 37, 38, 40];
         assert_same_verdicts(X86_64.socket, held, 0..100, |family| family < 46 && !refused.contains(&family));
     }
@@ -103,7 +103,7 @@ fn arguments_decide_as_they_do_in_docker() {
 
 #[test]
 fn device_nodes_are_denied_unlike_in_docker() {
-    // There the device cgroup alone stands between a container and the disk whose node it has made.
+    // In Docker only the device cgroup stops a container from opening a disk whose node it has created.
     for (call, mode_argument) in X86_64.nodes {
         for (kind, allowed) in [(libc::S_IFIFO, true), (libc::S_IFREG, true), (libc::S_IFBLK, false), (libc::S_IFCHR, false)] {
             let mut arguments = [0; 6];

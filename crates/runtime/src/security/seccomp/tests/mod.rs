@@ -1,4 +1,4 @@
-//! The filter is interpreted here, instruction by instruction, and asked about calls.
+//! Tests the compiled filter by running it in a small BPF interpreter.
 
 mod docker_profile;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::security::capabilities;
 use calls::{AARCH64, X86_64};
 
-/// What a filter says about a call: interprets the subset of the language that is used.
+/// Returns a filter's verdict for a call. Only the BPF instructions that the filter uses are implemented.
 fn run(code: &[Instruction], call: u32, machine: u32, arguments: [u64; 6]) -> u32 {
     let (mut at, mut value) = (0usize, 0u32);
     loop {
@@ -42,7 +42,7 @@ fn native_verdict(call: libc::c_long, arguments: &[u64]) -> u32 {
     verdict(u32::try_from(call).unwrap(), NATIVE.arch, all)
 }
 
-/// Every call that a kind of machine has, by name, with what its filter says.
+/// Returns the filter's verdict for every system call of an architecture, by name.
 fn verdicts(calls: &Calls, names: impl Iterator<Item = (&'static str, i32)>) -> BTreeMap<&'static str, u32> {
     let code = compile_for(calls, capabilities::DEFAULT, false);
     names.map(|(name, number)| (name, run(&code, number.cast_unsigned(), calls.arch, [0; 6]))).collect()
@@ -56,7 +56,8 @@ fn all_architectures() -> [BTreeMap<&'static str, u32>; 2] {
 
 #[test]
 fn common_calls_are_allowed_on_every_architecture() {
-    // Names of one thing: older machines have them all, newer ones the last ones only. C libraries take the first that their headers have.
+    // Each row lists variants of one operation. Older architectures have all of them, and newer ones only the last. A C library
+    // uses the first that its headers define.
     let forms: [&[&str]; 20] = [
         &["rename", "renameat", "renameat2"],
         &["chmod", "fchmodat", "fchmodat2"],
@@ -93,7 +94,7 @@ fn architectures_agree_on_the_calls_they_share() {
     for (name, verdict) in &intel {
         assert!(arm.get(name).is_none_or(|other| other == verdict), "{name}");
     }
-    // Whoever adds a call to the library's tables decides nothing about containers: it is not known.
+    // A call that is added to the `syscalls` crate is not allowed automatically: it fails with ENOSYS.
     let unknown = |machine: &BTreeMap<&'static str, u32>| -> Vec<&'static str> {
         machine.iter().filter(|(_, verdict)| **verdict == UNKNOWN).map(|(name, _)| *name).collect()
     };
@@ -179,7 +180,7 @@ fn nodes_are_made_but_no_devices() {
         #[cfg(target_arch = "x86_64")]
         assert_eq!(native_verdict(libc::SYS_mknod, &[0, u64::from(kind | 0o644), 8]), wanted, "{kind:o}");
     }
-    // Of who may use devices by their numbers, the cgroup says which.
+    // For a container with device rules, the device cgroup decides instead of the filter.
     let mknodat = u32::try_from(libc::SYS_mknodat).unwrap();
     let arguments = [dir, 0, u64::from(libc::S_IFBLK | 0o644), 8, 0, 0];
     assert_eq!(run(&compile(capabilities::DEFAULT, true), mknodat, NATIVE.arch, arguments), ALLOW);
@@ -189,7 +190,7 @@ fn nodes_are_made_but_no_devices() {
 fn foreign_architectures_and_unknown_numbers_get_enosys() {
     assert_eq!(verdict(4, 0x4000_0003, [0; 6]), UNKNOWN);
     assert_eq!(verdict(X32_BIT | 1, NATIVE.arch, [0; 6]), UNKNOWN);
-    // One that was never given out, between others that were.
+    // 400 is an unassigned number between assigned ones, and 4000 is beyond the last.
     for call in [400, 4000] {
         assert_eq!(verdict(call, NATIVE.arch, [0; 6]), UNKNOWN);
     }
