@@ -7,7 +7,7 @@ use tidy::Mode;
 
 const USAGE: &str = "usage: cargo xtask tidy [--accept [--grow]]
 
-  tidy              check imports, sizes, banned text, forgotten files, licences and documents against the rules of the house
+  tidy              check imports, sizes, banned text, undeclared files, licences and documents against the repository's rules
   tidy --accept     lower the entries of xtask/ratchet.txt that have shrunk, remove those that have vanished
   tidy --accept --grow   also accept what is new or has grown: only with a reason, in a commit of its own
 ";

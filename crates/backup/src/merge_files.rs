@@ -69,7 +69,7 @@ impl<'a> TreeEntry<'a> {
     }
 
     fn open(top: &Path, path: &'a str, model: Option<&Metadata>) -> io::Result<Self> {
-        let wrong = || io::Error::new(io::ErrorKind::InvalidInput, "the path leads out of the volume");
+        let wrong = || io::Error::new(io::ErrorKind::InvalidInput, "the path points outside the volume");
         let normal = |part: Component<'a>| if let Component::Normal(name) = part { Ok(name) } else { Err(wrong()) };
         let names = Path::new(path).components().map(normal).collect::<io::Result<Vec<_>>>()?;
         let (name, above) = names.split_last().ok_or_else(wrong)?;

@@ -69,7 +69,7 @@ impl Scratch {
     /// Returns the path of an item in the scratch directory. Fails if the item would point outside it.
     pub fn item_path(&self, item: &str) -> Result<PathBuf> {
         let is_inside = Path::new(item).components().all(|part| matches!(part, Component::Normal(_)));
-        is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} leads out of the backup")))
+        is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} points outside the backup")))
     }
 
     /// Prepares a local copy of each tree, and skips missing ones because a container may have no files yet. A missing volume is

@@ -12,7 +12,7 @@ use std::{
 static SHIFT: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the wall-clock time in milliseconds since the Unix epoch.
-#[allow(clippy::disallowed_methods, reason = "this is the door")]
+#[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
 pub fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX).saturating_add(SHIFT.load(Ordering::Relaxed))
@@ -34,13 +34,13 @@ pub fn boot_millis() -> u64 {
 }
 
 /// Returns the current monotonic time, for measuring durations.
-#[allow(clippy::disallowed_methods, reason = "this is the door")]
+#[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
 pub fn instant() -> Instant {
     Instant::now()
 }
 
 /// Returns the current time on Tokio's timer clock, which tests can pause and advance.
-#[allow(clippy::disallowed_methods, reason = "this is the door")]
+#[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
 pub fn timer() -> tokio::time::Instant {
     tokio::time::Instant::now()
 }
@@ -68,7 +68,7 @@ pub fn shift_clock(millis: u64) {
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     use rand::Rng as _;
     let mut bytes = [0; N];
-    #[allow(clippy::disallowed_methods, reason = "this is the door")]
+    #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
     rand::rng().fill_bytes(&mut bytes);
     bytes
 }

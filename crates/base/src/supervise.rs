@@ -106,7 +106,7 @@ impl Scope {
         });
     }
 
-    #[allow(clippy::disallowed_methods, reason = "this is the door")]
+    #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
     fn launch<F>(&self, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -115,7 +115,7 @@ impl Scope {
     }
 
     /// Runs blocking work on Tokio's blocking thread pool and returns its result. Fails if the work panics.
-    #[allow(clippy::disallowed_methods, reason = "this is the door")]
+    #[allow(clippy::disallowed_methods, reason = "this is the one permitted wrapper")]
     pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
         tokio::task::spawn_blocking(work).await.map_err(|e| format!("blocking task: {e}"))
     }
@@ -153,7 +153,7 @@ async fn catch_panic<F: Future>(future: F) -> Result<F::Output, String> {
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// A wake-up signal that carries no data. Several wake-ups before a listener's next check count as one.

@@ -77,7 +77,7 @@ impl Cache {
     /// Caches the digest of the files that a step reads from another stage.
     pub fn put_input_digest(&self, key: &Key, digest: &str) {
         if let Err(error) = self.write(&self.reads, key, digest.as_bytes()) {
-            tracing::warn!(%error, "files of a build will be looked at again");
+            tracing::warn!(%error, "the input files of a build step will be hashed again");
         }
     }
 

@@ -31,13 +31,13 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
     archive.read_exact(&mut content).map_err(cut())?;
     content.truncate(usize::try_from(size).unwrap_or_default());
     let request = serde_json::from_slice(&content);
-    let request = request.map_err(|error| Error::Invalid(format!("what was sent is no build: {REQUEST_MEMBER}: {error}")))?;
+    let request = request.map_err(|error| Error::Invalid(format!("the upload is not a valid build: {REQUEST_MEMBER}: {error}")))?;
     let whole = work.create_subdir()?;
     layers.unpack(archive, &whole, "the build context")?;
     let context = whole.join(CONTEXT.trim_end_matches('/'));
     match fs::symlink_metadata(&context) {
         Ok(meta) if meta.is_dir() => {}
-        Ok(_) => return Err(Error::Invalid(format!("what was sent is no build: its {CONTEXT} is no directory"))),
+        Ok(_) => return Err(Error::Invalid(format!("the upload is not a valid build: its {CONTEXT} is not a directory"))),
         // The client sends no archive entry for an empty context.
         Err(_) => fs::create_dir(&context).map_err(Error::io(cannot("make", &context)))?,
     }

@@ -70,7 +70,7 @@ pub enum RequestError {
         near: Option<String>,
     },
     /// The request has no values for some required settings.
-    #[error("{app} must be told {}: give each with -s, as in -s {}=…", join_and(settings), first_or_empty(settings))]
+    #[error("{app} needs values for {}: give each with -s, as in -s {}=…", join_and(settings), first_or_empty(settings))]
     MissingSettings {
         app: String,
         /// The names of the missing settings.
@@ -79,14 +79,14 @@ pub enum RequestError {
         about: Vec<String>,
     },
     /// A setting's value is too long for an environment variable, or contains a NUL byte.
-    #[error("the value of {setting} cannot be one: at most {most} bytes, none of them 0")]
+    #[error("the value of {setting} is invalid: at most {most} bytes, none of them 0")]
     BadValue {
         setting: String,
         /// The maximum size of a value in bytes.
         most: usize,
     },
     /// A setting refers to the app's public address, but the request has none.
-    #[error("{app} must know the address people reach it at: give it with -u, as in -u {app}.example.org")]
+    #[error("{app} needs its public address: give it with -u, as in -u {app}.example.org")]
     MissingUrl {
         app: String,
     },
@@ -113,7 +113,7 @@ pub enum RequestError {
         possible: Vec<Engine>,
     },
     /// The request has no host for one of the app's dependencies.
-    #[error("{app} needs {need} beside it, and was not told where that is")]
+    #[error("{app} needs {need} beside it, but no host was specified for it")]
     MissingNeed {
         app: String,
         /// The name of the app that is required.

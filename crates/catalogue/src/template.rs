@@ -111,9 +111,9 @@ impl Reference {
             ("setting", Some(setting)) => Ok(Self::Setting(setting.to_owned())),
             ("needs", Some(need)) => match need.strip_suffix(".host") {
                 Some(app) => Ok(Self::Need(app.to_owned())),
-                None => Err(format!("${{{inside}}} leads nowhere: of what it needs, an app knows ${{needs.<app>.host}} only")),
+                None => Err(format!("${{{inside}}} is not a valid reference: a dependency offers ${{needs.<app>.host}} only")),
             },
-            _ => Err(format!("${{{inside}}} leads nowhere: refer to name, url, database, needs, secret or setting")),
+            _ => Err(format!("${{{inside}}} is not a valid reference: refer to name, url, database, needs, secret or setting")),
         }
     }
 }
@@ -121,7 +121,7 @@ impl Reference {
 fn parse_part<T: Copy>(inside: &str, part: &str, parts: &[(&str, T)]) -> Result<T, String> {
     let found = parts.iter().find(|(word, _)| *word == part).map(|(_, part)| *part);
     let words: Vec<&str> = parts.iter().map(|(word, _)| *word).collect();
-    found.ok_or_else(|| format!("${{{inside}}} leads nowhere: after the dot comes {}", join_or(&words)))
+    found.ok_or_else(|| format!("${{{inside}}} is not a valid reference: after the dot comes {}", join_or(&words)))
 }
 
 impl fmt::Display for Reference {
@@ -176,16 +176,16 @@ mod tests {
     fn invalid_references_are_reported() {
         let says = |text| Template::parse(text).unwrap_err();
         assert_eq!(says("a ${name"), "\"a ${name\" has a ${ without its }");
-        assert_eq!(says("${nam}"), "${nam} leads nowhere: refer to name, url, database, needs, secret or setting");
-        assert_eq!(says("${}"), "${} leads nowhere: refer to name, url, database, needs, secret or setting");
-        assert_eq!(says("${url.path}"), "${url.path} leads nowhere: after the dot comes host or scheme");
+        assert_eq!(says("${nam}"), "${nam} is not a valid reference: refer to name, url, database, needs, secret or setting");
+        assert_eq!(says("${}"), "${} is not a valid reference: refer to name, url, database, needs, secret or setting");
+        assert_eq!(says("${url.path}"), "${url.path} is not a valid reference: after the dot comes host or scheme");
         assert_eq!(
             says("${database.socket}"),
-            "${database.socket} leads nowhere: after the dot comes engine, host, port, name, user, password or url"
+            "${database.socket} is not a valid reference: after the dot comes engine, host, port, name, user, password or url"
         );
         assert_eq!(
             says("${needs.redis.port}"),
-            "${needs.redis.port} leads nowhere: of what it needs, an app knows ${needs.<app>.host} only"
+            "${needs.redis.port} is not a valid reference: a dependency offers ${needs.<app>.host} only"
         );
     }
 }

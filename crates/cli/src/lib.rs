@@ -96,7 +96,7 @@ fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 /// Parses a command line that the CLI has generated itself.
 fn parse_generated(words: Vec<String>) -> api::Result<Command> {
-    let helps = || api::Error::usage("flags behind the image ask for help: roost run --help");
+    let helps = || api::Error::usage("the flags after the image include a request for help: roost run --help");
     let read = parse_canonical(words.into_iter().map(OsString::from).collect()).map(|cli| cli.command);
     read.map_err(|error| parser::usage::to_usage_error(&error).unwrap_or_else(helps))
 }
@@ -105,7 +105,7 @@ fn parse_generated(words: Vec<String>) -> api::Result<Command> {
 fn parse_run_args(words: Vec<String>) -> api::Result<RunArgs> {
     match parse_generated(words)? {
         Command::Run(args) => Ok(args),
-        _ => Err(api::Error::usage("this is no roost run")),
+        _ => Err(api::Error::usage("expected the command roost run")),
     }
 }
 
@@ -113,7 +113,7 @@ fn parse_run_args(words: Vec<String>) -> api::Result<RunArgs> {
 fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
     match parse_generated(words)? {
         Command::Create(args) => Ok(args),
-        _ => Err(api::Error::usage("this is no roost create")),
+        _ => Err(api::Error::usage("expected the command roost create")),
     }
 }
 

@@ -224,9 +224,9 @@ pub async fn wait_for_routes(client: &Client) {
         Ok(PropagationStatus { behind }) if behind.is_empty() => {}
         Ok(PropagationStatus { behind }) => {
             let names: Vec<&str> = behind.iter().map(Name::as_str).collect();
-            crate::output::message::note(&format!("  {} has not followed yet with names and ports", names.join(", ")));
+            crate::output::message::note(&format!("  {} has not updated its DNS names and ports yet", names.join(", ")));
         }
-        Err(error) => crate::output::message::note(&format!("  whether names and ports have followed is not known: {error}")),
+        Err(error) => crate::output::message::note(&format!("  cannot check whether DNS names and ports are up to date: {error}")),
     }
 }
 
@@ -258,7 +258,7 @@ pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) ->
 /// Builds the error for a wait that timed out, with the last status as a detail.
 fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
     let error =
-        Error::not_placed(format!("{name} is not yet as asked for after {} s; the change itself goes on", timeout.as_secs()));
+        Error::not_placed(format!("{name} has not reached the requested state after {} s; the change itself goes on", timeout.as_secs()));
     let error = if last.is_empty() { error } else { error.detail(format!("so far: {last}")) };
     error.hint(format!("see: roost why {name}"))
 }
@@ -311,7 +311,7 @@ pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
             let ready = ready.min(count);
             let watched =
                 rollout.is_some_and(|rollout| rollout.state == RolloutState::Running && rollout.healthy_since.is_some());
-            let of = if watched { " with the new revision, which are watched for a while" } else { "" };
+            let of = if watched { " with the new revision, which is being monitored" } else { "" };
             WaitState::Pending { done: ready, total: count, message: format!("{ready}/{count} healthy{of}") }
         }
     }
@@ -343,7 +343,7 @@ fn instance_failed_error(view: &JobView, slot: &Waiting) -> Error {
     if !error.details.is_empty() {
         error.details.insert(0, "last lines:".to_owned());
     }
-    error.detail("the job stays, and tries again with growing pauses").hint(format!("see: roost why {name}"))
+    error.detail("the job still exists, and retries with increasing delays").hint(format!("see: roost why {name}"))
 }
 
 fn rolled_back_error(view: &JobView, from: u32, why: &str) -> Error {

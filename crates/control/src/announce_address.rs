@@ -34,6 +34,6 @@ async fn announce_to_silent_servers(control: &Control) {
         client.send::<_, IgnoredAny>(Method::POST, path::MANAGER, &here).await
     });
     for error in join_all(calls).await.into_iter().filter_map(Result::err) {
-        tracing::debug!(%error, "a silent server");
+        tracing::debug!(%error, "cannot announce the manager's address to a silent server");
     }
 }

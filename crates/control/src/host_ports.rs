@@ -28,7 +28,7 @@ pub async fn refresh(control: &Control, wanted: &[PublishedPort], only: Option<&
     for (server, ports) in join_all(asked.map(|server| fetch_ports(control, server))).await {
         match ports {
             Ok(ports) => control.cache.set_ports(&server, ports),
-            Err(error) => tracing::debug!(%server, %error, "which ports are in use"),
+            Err(error) => tracing::debug!(%server, %error, "cannot fetch the ports in use"),
         }
     }
 }

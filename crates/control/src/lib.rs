@@ -127,7 +127,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let cache = Arc::new(state_cache::StateCache::default());
     let agents = agents::Agents::new(options.identity.clone());
     let events = Arc::new(events::Events::open(&options.events));
-    scope.component("events' file", Arc::clone(&events).run_writer());
+    scope.component("event log", Arc::clone(&events).run_writer());
     let meters = Arc::new(metrics::Meters::new(options.store_file));
     let control = Control {
         store: meters.instrument(store),

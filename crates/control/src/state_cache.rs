@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 /// The error for a stored value that cannot be deserialised.
 #[derive(Debug, thiserror::Error)]
-#[error("the value of key {key} is not what this version writes")]
+#[error("the value of key {key} is not in the format that this version writes")]
 pub struct DecodeError {
     key: String,
     source: serde_json::Error,

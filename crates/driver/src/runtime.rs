@@ -224,7 +224,7 @@ impl ExecHandle {
 }
 
 /// The error message for an exec monitor that closed the control socket without sending an exit code.
-pub const EXEC_MONITOR_GONE: &str = "the process that looked after the command is gone, and how the command ended is not known";
+pub const EXEC_MONITOR_GONE: &str = "the process that monitored the command is gone, so the command's exit code is unknown";
 
 /// Describes a runtime and whether it is available on this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -274,7 +274,7 @@ async fn services_are_synchronised_with_an_external_consul() {
     wait_for_text(ours, "db", "192.0.2.7", true).await;
     assert!(
         http_request(ours, "GET /v1/health/service/web", "").await.matches("\"Service\":{").count() == 1,
-        "ours does not come back"
+        "an exported service is not imported again"
     );
     assert!(http_request(theirs, "PUT /v1/agent/service/deregister/db1", "").await.starts_with("HTTP/1.1 200"));
     wait_for_text(ours, "db", "192.0.2.7", false).await;

@@ -46,7 +46,7 @@ fn check_archive(bytes: &[u8]) {
     match (&whole, &in_bits) {
         (Ok(whole), Ok(in_bits)) => assert_same_entries(whole, in_bits),
         (Err(_), Err(_)) => {}
-        _ => panic!("an archive is taken in one piece and not byte by byte, or the other way round"),
+        _ => panic!("reading at once and reading byte by byte disagree on whether the archive is valid"),
     }
     match whole {
         Ok(entries) => {
@@ -66,7 +66,7 @@ fn walk(archive: impl Read, size: usize) -> Result<Vec<ReadEntry>, TarError> {
         let padding = walker.padding();
         let mut data = Vec::new();
         walker.read_to_end(&mut data).map_err(TarError::Read)?;
-        assert_eq!(data.len() as u64, entry.stored, "data of another length than was said");
+        assert_eq!(data.len() as u64, entry.stored, "the data's length differs from the header's");
         entries.push((entry, data, blocks, padding));
         assert!(entries.len() <= size / BLOCK, "more entries than blocks");
     }
@@ -92,8 +92,8 @@ fn check_entry((entry, ..): &ReadEntry) {
         Err(why) => return crate::check_message(&why),
     };
     let path = String::from_utf8_lossy(&clean);
-    assert!(Path::new(&*path).components().all(|part| matches!(part, Component::Normal(_))), "{path:?} climbs out");
-    assert_eq!(name::clean(&clean).as_ref(), Ok(&clean), "cleaned twice is something else");
+    assert!(Path::new(&*path).components().all(|part| matches!(part, Component::Normal(_))), "{path:?} escapes the archive");
+    assert_eq!(name::clean(&clean).as_ref(), Ok(&clean), "cleaning is not idempotent");
     let (_, last) = name::split(&clean);
     match name::role(last) {
         Ok(Role::Whiteout(hidden)) => assert!(!matches!(hidden, b"" | b"." | b"..") && !hidden.contains(&b'/')),

@@ -25,7 +25,7 @@ pub fn check(bytes: &[u8]) {
 fn check_instantiation(app: &App) {
     let instance = match instantiate(app, &request(app), &mut |length| "s".repeat(length)) {
         Ok(instance) => instance,
-        Err(problem) => panic!("an app that was let through cannot be made: {problem}"),
+        Err(problem) => panic!("an accepted app cannot be instantiated: {problem}"),
     };
     assert!(instance.env.keys().all(|name| app.settings.contains_key(name)), "a variable that is no setting");
     assert!(instance.secrets.iter().all(|name| instance.env.contains_key(name)), "a secret that is no variable");

@@ -9,7 +9,7 @@ pub fn check(bytes: &[u8]) {
     check_filter(text);
     let state = state();
     if let NameMatch::Instances(all, _) = lookup_name(&state, &text.to_lowercase(), "dc1") {
-        assert!(!all.is_empty(), "{text:?} leads to nobody");
+        assert!(!all.is_empty(), "{text:?} resolves to no instances");
     }
 }
 
@@ -20,7 +20,7 @@ fn check_filter(text: &str) {
         Ok(filter) => {
             // The negation may fail to parse if the filter was already at the length or depth limit.
             if let Ok(opposite) = Filter::parse(&format!("not ({text})")) {
-                assert_ne!(filter.matches(&value), opposite.matches(&value), "{text:?} and its opposite say the same");
+                assert_ne!(filter.matches(&value), opposite.matches(&value), "{text:?} and its negation give the same result");
             }
         }
         Err(error) => crate::check_message(&error.message),

@@ -25,7 +25,7 @@ pub fn check_round_trip(file: &Dockerfile) {
     }
     match ::recipe::parse(&printed) {
         Ok(again) => assert_eq!(without_positions(again), without_positions(file.clone()), "printed as {printed:?}"),
-        Err(error) => panic!("what was printed is refused: {error}\n{printed:?}"),
+        Err(error) => panic!("the printed file is rejected: {error}\n{printed:?}"),
     }
 }
 

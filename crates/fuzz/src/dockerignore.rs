@@ -31,7 +31,7 @@ fn check_last_line_wins(text: &str, path: &str) {
         assert!(paths().all(|path| all.ignores(path)), "** does not ignore everything");
     }
     if let Ok(none) = Ignore::parse(&format!("{text}\n!**")) {
-        assert!(!paths().any(|path| none.ignores(path)), "!** does not take everything back");
+        assert!(!paths().any(|path| none.ignores(path)), "!** does not re-include everything");
     }
 }
 

@@ -24,9 +24,9 @@ fn as_text(bytes: &[u8]) -> Option<&str> {
 /// interpret.
 fn check_message(error: &impl std::fmt::Display) {
     let says = error.to_string();
-    assert!(!says.trim().is_empty(), "a refusal says nothing");
-    assert!(!says.contains(char::is_control), "a refusal has control characters in it: {says:?}");
-    assert!(says.chars().count() <= MAX_MESSAGE_CHARS, "a refusal has {} characters: {says}", says.chars().count());
+    assert!(!says.trim().is_empty(), "an error message is empty");
+    assert!(!says.contains(char::is_control), "an error message contains control characters: {says:?}");
+    assert!(says.chars().count() <= MAX_MESSAGE_CHARS, "an error message has {} characters: {says}", says.chars().count());
 }
 
 /// The maximum length of an error message in characters: the limit of `api::error::sentence`, plus an allowance for the location.

@@ -57,6 +57,6 @@ fn check_configuration(bytes: &[u8], configuration: &Configuration) {
 fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
     match manifest::write(value).map(|bytes| manifest::parse::<T>(&bytes, DOCUMENT_DESCRIPTION)) {
         Ok(Ok(again)) => assert_eq!(&again, value),
-        other => panic!("what was written is refused: {other:?}"),
+        other => panic!("the serialised document is rejected: {other:?}"),
     }
 }

@@ -19,10 +19,10 @@ pub fn check(bytes: &[u8]) {
 fn check_name(text: &str) {
     match api::image::normalise(text) {
         Ok(name) => {
-            assert_eq!(api::image::normalise(&name).as_ref(), Ok(&name), "normalised twice is something else");
+            assert_eq!(api::image::normalise(&name).as_ref(), Ok(&name), "normalising is not idempotent");
             assert!(name.starts_with(text), "{text:?} became {name:?}");
             assert!(!name.contains("..") || text.contains(".."), "{name:?}");
-            assert!(!name.split('/').any(|part| matches!(part, "" | "." | "..")), "{name:?} climbs");
+            assert!(!name.split('/').any(|part| matches!(part, "" | "." | "..")), "{name:?} has an empty, . or .. component");
         }
         Err(error) => crate::check_message(&error.message),
     }
@@ -33,7 +33,7 @@ fn check_name(text: &str) {
             if whole.len() > MAX_NAME_LENGTH {
                 return;
             }
-            assert_eq!(image::reference(&whole).map(|again| again.to_string()).ok(), Some(whole), "printed, it is another");
+            assert_eq!(image::reference(&whole).map(|again| again.to_string()).ok(), Some(whole), "printing and reparsing changes the reference");
         }
         Err(error) => crate::check_message(&error),
     }

@@ -58,7 +58,7 @@ impl Lab {
         remove_stale_sandboxes();
         let name = format!("{PREFIX}{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let files =
-            tempfile::Builder::new().prefix("roost-lab-").tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
+            tempfile::Builder::new().prefix("roost-lab-").tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let lab = Self {
             name,
             servers,
@@ -95,7 +95,7 @@ impl Lab {
 
     /// Returns a server's address on the underlay network, which external clients use.
     pub fn address(&self, server: &str) -> Ipv4Addr {
-        let index = server.trim_start_matches('s').parse().unwrap_or_else(|_| panic!("{server} is no server"));
+        let index = server.trim_start_matches('s').parse().unwrap_or_else(|_| panic!("{server} is not a server"));
         Ipv4Addr::new(10, 200, 0, index)
     }
 
@@ -159,7 +159,7 @@ impl Lab {
     #[track_caller]
     pub fn fails(&self, args: &[&str], code: i32) -> Output {
         let out = self.roost(args).assert_code(code);
-        assert!(out.stderr.lines().any(|line| line.starts_with("error: ") && line.len() > 12), "no sentence\n{out}");
+        assert!(out.stderr.lines().any(|line| line.starts_with("error: ") && line.len() > 12), "no error message\n{out}");
         out
     }
 
@@ -242,7 +242,7 @@ impl Lab {
             let first = |view: &ServerView| view.spec.subnet.hosts().next().unwrap_or(Ipv4Addr::UNSPECIFIED);
             known.extend(self.server_views().iter().map(|view| (view.spec.name.to_string(), first(view))));
         }
-        known.get(server).copied().unwrap_or_else(|| panic!("{server} is no server"))
+        known.get(server).copied().unwrap_or_else(|| panic!("{server} is not a server"))
     }
 
     /// Sends one GET request from [`OUTSIDE`] with `curl`. The response body is in the returned standard output.
@@ -297,7 +297,7 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         if self.keep_sandbox {
-            eprintln!("left for looking at: roost sandbox down --name {}", self.name);
+            eprintln!("sandbox kept for inspection; remove it with: roost sandbox down --name {}", self.name);
             return;
         }
         if std::thread::panicking() {
@@ -305,7 +305,7 @@ impl Drop for Lab {
         }
         let out = self.sandbox(&["down"]).timeout(REMOVAL_TIMEOUT).run();
         // Do not panic while unwinding, which would hide the original panic.
-        assert!(out.code == 0 || std::thread::panicking(), "the sandbox does not go\n{out}");
+        assert!(out.code == 0 || std::thread::panicking(), "cannot remove the sandbox\n{out}");
     }
 }
 

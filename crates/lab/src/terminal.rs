@@ -52,7 +52,7 @@ impl Terminal {
     pub(crate) fn new(command: &Command, window: Window) -> Self {
         let size = Winsize { ws_row: window.rows, ws_col: window.columns, ws_xpixel: 0, ws_ypixel: 0 };
         let pair = openpty(Some(&size), None).unwrap_or_else(|error| panic!("a pseudo-terminal: {error}"));
-        let settings_dir = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
+        let settings_dir = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
         let command_line = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
         let end = || Stdio::from(pair.slave.try_clone().unwrap_or_else(|error| panic!("a pseudo-terminal: {error}")));
@@ -104,7 +104,7 @@ impl Terminal {
         let device = device.unwrap_or_else(|| panic!("the terminal has no name"));
         let mut stty = Command::new("stty");
         stty.arg("-F").arg(device).args(["cols", &columns.to_string(), "rows", &rows.to_string()]);
-        assert!(stty.status().is_ok_and(|status| status.success()), "the terminal does not become {columns} by {rows}");
+        assert!(stty.status().is_ok_and(|status| status.success()), "cannot resize the terminal to {columns} by {rows}");
     }
 
     /// Whether the terminal is in raw mode, with line editing, signal keys and echo turned off.
@@ -137,7 +137,7 @@ impl Terminal {
             match self.child.try_wait() {
                 Ok(Some(status)) => break status,
                 Ok(None) if began.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(10)),
-                other => panic!("does not end: {other:?}\n$ {}\n{}", self.command_line, self.screen()),
+                other => panic!("did not exit: {other:?}\n$ {}\n{}", self.command_line, self.screen()),
             }
         };
         // Close the last slave descriptor so that the collector thread reaches end of file.
@@ -149,7 +149,7 @@ impl Terminal {
         let (before, after) = (noted("before"), noted("after"));
         assert!(
             !before.is_empty() && before == after,
-            "the terminal is not as it was: {before} {after}\n$ {}",
+            "the terminal settings were not restored: {before} {after}\n$ {}",
             self.command_line
         );
         self.screen()
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "is not as it was")]
+    #[should_panic(expected = "were not restored")]
     fn a_terminal_that_is_left_raw_is_noticed() {
         at_terminal("stty raw -echo").wait(0);
     }

@@ -44,7 +44,7 @@ impl Vm {
     #[track_caller]
     pub fn new() -> Self {
         let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(default_vm_dir);
-        let parts = parts.unwrap_or_else(|| panic!("no folder for the virtual machine: set ROOST_VM"));
+        let parts = parts.unwrap_or_else(|| panic!("no directory for the virtual machine: set ROOST_VM"));
         assert!(parts.join("ready").exists(), "{} is not ready: run .ci/vm {0}", parts.display());
         Self { parts, memory: "3072", limit: TIMEOUT }
     }
@@ -53,7 +53,7 @@ impl Vm {
     /// machine stopped without reporting one.
     #[track_caller]
     pub fn run(&self, words: &[impl AsRef<OsStr>]) -> Output {
-        let folder = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
+        let folder = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let mut list = format!("{IN_VM_ENV}=1\0").into_bytes();
         for word in words {
             list.extend_from_slice(word.as_ref().as_bytes());

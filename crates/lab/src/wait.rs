@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn stops_at_the_first_success() {
         let mut looks = 0;
-        eventually(Duration::from_secs(5), "three looks", || {
+        eventually(Duration::from_secs(5), "three checks", || {
             looks += 1;
             looks == 3
         });

@@ -374,10 +374,10 @@ fn the_cpu_limit_is_enforced() {
     let lab = fixture();
     let busy = ["--", "/bin/sh", "-c", "while :; do :; done"];
     lab.ok(&[&["run", "-d", "busy", "tiny", "--cpu", "0.2"], &busy[..]].concat());
-    let (before, began) = eventually_some(TIMEOUT, "its use is known", || cpu_sample(&lab, "busy"));
+    let (before, began) = eventually_some(TIMEOUT, "the first CPU sample", || cpu_sample(&lab, "busy"));
     let window = 2_000;
     let (after, ended) =
-        eventually_some(TIMEOUT, "two seconds have gone", || cpu_sample(&lab, "busy").filter(|(_, at)| at - began >= window));
+        eventually_some(TIMEOUT, "two seconds have passed", || cpu_sample(&lab, "busy").filter(|(_, at)| at - began >= window));
     #[allow(clippy::cast_precision_loss)]
     let share = (after - before) as f64 / ((ended - began) as f64 * 1000.0);
     // Allow some excess, because a quota period may start or end within the window. A share below the quota only means that the

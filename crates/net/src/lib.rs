@@ -224,7 +224,7 @@ impl KernelNetwork {
             let known = self.pod_links();
             let repaired = if known.get(&link.id) == Some(link) { self.pods().ensure(link, None).map(drop) } else { Ok(()) };
             if let Err(error) = repaired {
-                tracing::warn!(%error, pod = %link.id, "a link stays as somebody else has left it");
+                tracing::warn!(%error, pod = %link.id, "could not repair a pod's link");
             }
         }
         Ok(loose.len())

@@ -231,7 +231,7 @@ fn bench_placement(criterion: &mut Criterion<ProcessorTime>) {
         let asked: u32 = empty.jobs.values().map(|job| job.count).sum();
         let full = plan::apply(&empty, &proposal);
         let violations = plan::check(&full);
-        assert!(violations.is_empty(), "the checker complains: {violations:#?}");
+        assert!(violations.is_empty(), "the checker found violations: {violations:#?}");
         eprintln!(
             "{servers} servers, {} jobs: {count} of {asked} instances placed; the checker finds nothing wrong",
             empty.jobs.len()

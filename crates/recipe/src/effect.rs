@@ -307,7 +307,7 @@ mod tests {
         assert_eq!(cache_text(run, &[]), cache_text(run, &[("HTTP_PROXY", "http://proxy")]), "proxies");
         assert_eq!(cache_text(run, &[]), cache_text("FROM x\nLABEL a=b\nEXPOSE 80\n  run   make", &[]), "metadata, spelling");
         let (from_image, from_stage) = ("FROM a\nCOPY --from=b x /y", "FROM q AS b\nFROM a\nCOPY --from=b x /y");
-        assert_eq!(cache_text(from_image, &[]), cache_text(from_stage, &[]), "origins, whose digests say more");
+        assert_eq!(cache_text(from_image, &[]), cache_text(from_stage, &[]), "origins are covered by the digests of their files");
     }
 
     #[test]

@@ -48,28 +48,28 @@ impl From<Error> for api::Error {
 
 /// The kinds of errors in a build file. Each variant is described by its message.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
-#[allow(missing_docs, reason = "each is its sentence")]
+#[allow(missing_docs, reason = "each variant is described by its message")]
 pub enum Problem {
     // Errors in the raw text.
     #[error("it has {size} bytes, and a file may have {max}")]
     FileTooLarge { size: usize, max: usize },
-    #[error("a NUL byte stands here, which no text has")]
+    #[error("the line contains a NUL byte, which is not allowed")]
     Nul,
     #[error("escape={value} is not possible: write escape=\\ or escape=`")]
     BadEscape { value: String },
-    #[error("the directive {name} stands here a second time: remove one")]
+    #[error("the directive {name} appears a second time: remove one")]
     RepeatedDirective { name: String },
     #[error("the heredoc {name} never ends: write {name} alone on a line below it")]
     OpenHeredoc { name: String },
-    #[error("the JSON list holds {found}, which is no text: write each word in double quotes")]
+    #[error("the JSON list holds {found}, which is not a string: write each word in double quotes")]
     ListOfText { found: String },
 
     // Errors in instruction names and flags.
     #[error("unknown instruction {word}{hint}")]
     UnknownInstruction { word: String, hint: String },
-    #[error("{instruction} says nothing: write {example}")]
+    #[error("{instruction} needs an argument: write {example}")]
     MissingArgument { instruction: &'static str, example: &'static str },
-    #[error("{instruction} has no flags, but --{flag} stands here")]
+    #[error("{instruction} has no flags, but --{flag} was given")]
     NoFlags { instruction: &'static str, flag: String },
     #[error("{instruction} has no flag --{flag}{hint}")]
     UnknownFlag { instruction: &'static str, flag: String, hint: String },
@@ -99,7 +99,7 @@ pub enum Problem {
     ShellForm,
     #[error("--security=insecure would give a build rights over the server, which Roost does not do: remove it")]
     Insecure,
-    #[error("HEALTHCHECK NONE stands alone, but {rest} follows: remove it, or write HEALTHCHECK CMD {rest}")]
+    #[error("HEALTHCHECK NONE takes no arguments, but {rest} follows: remove it, or write HEALTHCHECK CMD {rest}")]
     HealthcheckNone { rest: String },
     #[error("--{flag}={text} is no duration: write a number with its unit, as in 30s or 1m30s")]
     Duration { flag: &'static str, text: String },
@@ -117,7 +117,7 @@ pub enum Problem {
     Trigger { text: String, problem: Box<Problem> },
     #[error("it has to be one instruction")]
     OneTrigger,
-    #[error("{word} is not possible in one")]
+    #[error("{word} is not allowed after ONBUILD")]
     NoTrigger { word: &'static str },
 
     // Errors in `COPY` and `ADD`.
@@ -154,12 +154,12 @@ pub enum Problem {
     MountKey { key: &'static str, kind: &'static str },
     #[error("--mount cannot be at / itself: write target=/…")]
     MountRoot,
-    #[error("--mount=type=secret does not say which: add id=…")]
+    #[error("--mount=type=secret does not name a secret: add id=…")]
     SecretNameless,
     #[error("--mount=type=secret has id and source, which mean the same: remove one")]
     SecretTwice,
     #[error(
-        "--mount=type=ssh hands on somebody's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build"
+        "--mount=type=ssh forwards the user's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build"
     )]
     NoSsh,
 
@@ -174,11 +174,11 @@ pub enum Problem {
     TriggerStage { name: String },
     #[error("it has no FROM: begin with FROM and an image, or FROM scratch")]
     NoFrom,
-    #[error("{word} stands before the first FROM, where only ARG may: write FROM and an image above it")]
+    #[error("{word} comes before the first FROM, where only ARG is allowed: write FROM and an image above it")]
     BeforeFrom { word: String },
-    #[error("{word} stands before FROM: write FROM and an image above it")]
+    #[error("{word} comes before FROM: write FROM and an image above it")]
     RecipeBeforeFrom { word: String },
-    #[error("the stage {name} stands in line {line} already: give this one another name")]
+    #[error("the stage {name} is already defined in line {line}: give this one another name")]
     DuplicateStage { name: String, line: u32 },
     #[error(
         "FROM {text} names no image, because a variable in it is empty: give it a default with ARG above, or pass --build-arg"
@@ -196,9 +196,9 @@ pub enum Problem {
     StageNumber { what: &'static str, number: String, count: usize },
     #[error("{what} is empty: name a stage or an image")]
     EmptyFrom { what: &'static str },
-    #[error("{what}={value} depends on a variable, which decides too late: write FROM {value} AS name above, and use the name")]
+    #[error("{what}={value} depends on a variable, which is expanded too late: write FROM {value} AS name above, and use the name")]
     VariableFrom { what: &'static str, value: String },
-    #[error("the stage {name} is needed here, but stands below, in line {line}: move it above")]
+    #[error("the stage {name} is needed here, but is defined below, in line {line}: move it above")]
     StageBelow { name: String, line: u32 },
     #[error("the stage {name} needs itself: {chain}")]
     Cycle { name: String, chain: String },
@@ -224,21 +224,21 @@ pub enum Problem {
     TooManyPatterns { max: usize },
 
     // Errors specific to Flockport recipes.
-    #[error("a recipe has one FROM, and another stands in line {line}: remove one")]
+    #[error("a recipe has one FROM, and there is another in line {line}: remove one")]
     SecondFrom { line: u32 },
-    #[error("{word} stands here a second time, first in line {line}: remove one")]
+    #[error("{word} appears a second time, first in line {line}: remove one")]
     RepeatedInstruction { word: &'static str, line: u32 },
-    #[error("a recipe does not say {word}: write {instead}")]
+    #[error("a recipe does not support {word}: write {instead}")]
     DockerOnlyInstruction { word: String, instead: &'static str },
     #[error("{word} {text} is not understood: write {example}")]
     RecipeSyntax { word: &'static str, text: String, example: &'static str },
-    #[error("CHECK {text} does not say which port, and there is no PORT: write CHECK http 8080 /path")]
+    #[error("CHECK {text} does not name a port, and there is no PORT: write CHECK http 8080 /path")]
     CheckPort { text: String },
     #[error("a recipe has no stages: remove AS and the name")]
     NoStages,
-    #[error("the limit {name} stands here a second time: remove one")]
+    #[error("the limit {name} appears a second time: remove one")]
     LimitTwice { name: String },
-    #[error("the service {name} stands here a second time: give this port another name")]
+    #[error("the service {name} appears a second time: give this port another name")]
     ServiceTwice { name: String },
     #[error("{sentence}")]
     Value { sentence: String },

@@ -43,7 +43,7 @@ pub struct Ready {
 impl Ready {
     /// Lets the daemon continue, after the caller has finished setting up its environment.
     pub fn resume(mut self) -> Result<()> {
-        self.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(b"g")).map_err(SandboxError::io("speak to a server's init"))
+        self.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(b"g")).map_err(SandboxError::io("write to a server's init"))
     }
 }
 
@@ -117,7 +117,7 @@ fn parse_report(report: &str) -> Result<i32, String> {
         return Err(why.to_owned());
     }
     let pid = report.lines().find_map(|line| line.strip_prefix("pid ")).and_then(|pid| pid.parse().ok());
-    pid.filter(|_| report.lines().any(|line| line == "ok")).ok_or_else(|| "it ended without a word".to_owned())
+    pid.filter(|_| report.lines().any(|line| line == "ok")).ok_or_else(|| "it exited without reporting a result".to_owned())
 }
 
 /// Forks a detached daemon that runs `work`. The parent prints the daemon's pid and returns.

@@ -47,7 +47,7 @@ pub enum SandboxError {
     #[error("server \"{0}\" is up already")]
     On(String),
     /// The sandbox's switch has died, or its state file is missing or unusable.
-    #[error("sandbox \"{name}\" is broken ({why}): take it down and make it anew")]
+    #[error("sandbox \"{name}\" is broken ({why}): take it down and create it again")]
     Broken {
         /// The sandbox's name.
         name: String,

@@ -67,7 +67,7 @@ fn a_server_has_its_own_namespaces_and_directories() {
     assert!(stdout_of(&sandbox, "s1", &["ip", "route"]).contains("default via 10.200.0.254"));
     let outer = format!("--net={}", api::path::OUTER_NETWORK);
     let ours = fs::read_link("/proc/self/ns/net").unwrap().display().to_string();
-    assert_eq!(stdout_of(&sandbox, "s1", &["nsenter", &outer, "readlink", "/proc/self/ns/net"]), ours, "the way out");
+    assert_eq!(stdout_of(&sandbox, "s1", &["nsenter", &outer, "readlink", "/proc/self/ns/net"]), ours, "the machine's network namespace is available");
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn an_up_that_fails_leaves_nothing() {
     let bed = TestBed::new();
     let options = sandbox::Options { binary: "/bin/true".into(), ..bed.options.clone() };
     let error = Sandbox::create(options, 2).unwrap_err();
-    assert_eq!(error.to_string(), "the switch did not start: it ended without a word");
+    assert_eq!(error.to_string(), "the switch did not start: it exited without reporting a result");
     assert_eq!(bed.leftovers(), Vec::<String>::new());
     assert!(matches!(Sandbox::create(bed.options.clone(), 0), Err(SandboxError::Count { .. })));
     assert_eq!(bed.leftovers(), Vec::<String>::new());

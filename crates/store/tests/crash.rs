@@ -89,7 +89,7 @@ fn acknowledgements(mut pipe: ChildStderr) -> Vec<(u64, u64)> {
         let (client, n) = line.strip_prefix("done ")?.split_once(' ')?;
         Some((client.parse().ok()?, n.parse().ok()?))
     };
-    whole.lines().map(|line| parse(line).unwrap_or_else(|| panic!("the victim said: {said}"))).collect()
+    whole.lines().map(|line| parse(line).unwrap_or_else(|| panic!("the victim printed: {said}"))).collect()
 }
 
 /// Runs in the child process, and commits from several clients until it is killed.
@@ -130,7 +130,7 @@ async fn verify_store(path: &Path, acknowledged: &BTreeMap<u64, u64>) {
     for client in 0..CLIENTS {
         let last = store.get(&format!("last/{client}")).await.unwrap().map_or(0, |entry| number(&entry));
         let told = acknowledged.get(&client).copied().unwrap_or(0);
-        assert!(last >= told, "client {client} was told {told}, but the store ends at {last}");
+        assert!(last >= told, "client {client} had commit {told} acknowledged, but the store ends at {last}");
         // The store may be ahead of the acknowledgements, but only by the one commit that each client had in flight.
         let (_, entries) = store.read(&format!("n/{client}/")).await.unwrap();
         let mut found: Vec<_> = entries.iter().map(|entry| entry.key.clone()).collect();

@@ -75,7 +75,7 @@ fn a_tree_survives_a_round_trip() {
     fs::set_permissions(at("in/shut"), fs::Permissions::from_mode(0o511)).unwrap();
 
     let archive = pack_to_bytes(&top, "in", Options::default()).unwrap();
-    assert!(archive.len() < 1 << 20, "a hole is no data: {} bytes", archive.len());
+    assert!(archive.len() < 1 << 20, "holes must not be stored: {} bytes", archive.len());
     fs::create_dir(at("out")).unwrap();
     unpack_into(&at("out"), &archive[..]).unwrap();
 
@@ -132,7 +132,7 @@ fn a_changing_file_keeps_its_original_length() {
         let mut packer = Packer::new(&mut busy, Options::default());
         packer.add(File::open(top.path()).unwrap().as_fd(), OsStr::new("in"), Path::new("in")).unwrap();
         packer.finish().unwrap();
-        assert!(busy.act.take().is_none(), "it changed meanwhile");
+        assert!(busy.act.take().is_none(), "the file was changed during packing");
         unpack_into(top.path(), &busy.bytes[..]).unwrap();
         let came = fs::read(&log).unwrap();
         assert_eq!((came.len(), came[0], came[299_999]), (300_000, b'a', rest));
@@ -155,7 +155,7 @@ fn a_truncated_archive_does_not_damage_existing_files() {
         // In the last case the file is complete, and only the archive's end marker is missing.
         let length = if end == archive.len() - 1_024 { 5_000 } else { 3 };
         assert_eq!(fs::metadata(old.join("in/a")).unwrap().len(), length, "{end}");
-        assert_eq!(fs::read_dir(old.join("in")).unwrap().count(), 1, "nothing half done stays");
+        assert_eq!(fs::read_dir(old.join("in")).unwrap().count(), 1, "no partial file remains");
     }
 }
 
@@ -180,7 +180,7 @@ fn existing_entries_are_replaced_without_following_symlinks() {
     assert_eq!(fs::read(at("secret")).unwrap(), b"mine");
     fs::remove_file(at("out/in/a")).unwrap();
     fs::create_dir(at("out/in/a")).unwrap();
-    assert!(unpack_into(&at("out"), &archive[..]).unwrap_err().to_string().starts_with("in/a: "), "a folder is not taken away");
+    assert!(unpack_into(&at("out"), &archive[..]).unwrap_err().to_string().starts_with("in/a: "), "a directory is not replaced");
     // A symbolic link that the archive itself created is not followed.
     let mut tar = tar::Builder::new(Vec::new());
     let mut link = tar::Header::new_gnu();

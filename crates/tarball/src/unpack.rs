@@ -147,7 +147,7 @@ impl Unpacker<'_> {
             Kind::File => return self.unpack_file(location, entry, &meta, data),
             Kind::Directory => return self.unpack_directory(location, meta),
             Kind::Symlink if entry.link.is_empty() => {
-                return Err(UnpackError::Refused(format!("{:?}, a link that leads nowhere", path.display().to_string())));
+                return Err(UnpackError::Refused(format!("{:?}, a link with an empty target", path.display().to_string())));
             }
             Kind::Symlink => {
                 if !self.destination.is_confined() {

@@ -193,7 +193,7 @@ mod tests {
         let plain: Vec<u8> = [0x0200_0001u32, 0x400, 0, 0, 0].iter().flat_map(|n| n.to_le_bytes()).collect();
         let named = |root: u32| [0x0300_0001u32, 0x400, 0, 0, 0, root].iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<_>>();
         assert_eq!(plain_capability(named(100_000), IDS), plain);
-        assert_eq!(plain_capability(named(5), IDS), named(5), "another root's");
+        assert_eq!(plain_capability(named(5), IDS), named(5), "capabilities of another namespace's root are unchanged");
         assert_eq!(plain_capability(plain.clone(), IDS), plain);
         assert_eq!(plain_capability(vec![1], IDS), [1]);
         assert_eq!(map_to_host(CAPABILITY, &plain, 100_000), named(100_000));

@@ -108,7 +108,7 @@ impl<'a> Crate<'a> {
         named.truncate(MAX_LISTED_EDGES);
         let more = if more > 0 { format!("; and {more} more") } else { String::new() };
         let says = format!(
-            "{} files use each other in a circle: {}{more}: give what they share a file of its own",
+            "{} files use each other in a cycle: {}{more}: give what they share a file of its own",
             cycle.len(),
             named.join("; ")
         );

@@ -13,17 +13,17 @@ const DOCUMENT: &str = "docs/dependencies.md";
 /// Reports external dependencies without a row in the document, and rows without a dependency.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let Some(document) = &workspace.dependencies else {
-        return vec![Finding::new(DOCUMENT, 1, "dependency", "is missing: it says of each dependency why it and not another")];
+        return vec![Finding::new(DOCUMENT, 1, "dependency", "is missing: it must explain why each dependency was chosen")];
     };
     let used = external_dependencies(&workspace.manifest);
     let rows = rows(document);
     let argued: BTreeSet<&str> = rows.iter().map(|(_, name)| name.as_str()).collect();
     let unargued = used.iter().filter(|name| !argued.contains(*name)).map(|name| {
-        let says = format!("the dependency `{name}` has no row in {DOCUMENT}: say why it and not another, and its licence");
+        let says = format!("the dependency `{name}` has no row in {DOCUMENT}: explain why it was chosen, and state its licence");
         Finding::new("Cargo.toml", line_of(&workspace.manifest_text, name), format!("dependency/{name}"), says)
     });
     let stale = rows.iter().filter(|(_, name)| !used.contains(name.as_str())).map(|(line, name)| {
-        let says = format!("`{name}` is no dependency of the workspace: remove the row");
+        let says = format!("`{name}` is not a dependency of the workspace: remove the row");
         Finding::new(DOCUMENT, *line, format!("dependency/{name}"), says)
     });
     unargued.chain(stale).collect()

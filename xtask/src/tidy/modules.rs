@@ -32,7 +32,7 @@ pub fn check_undeclared(workspace: &Workspace) -> Vec<Finding> {
     for package in &workspace.packages {
         let reached = walk_modules(workspace, package);
         let forgotten = workspace.sources_of(package).map(|(path, _)| path).filter(|path| !reached.contains_key(*path));
-        let says = "no `mod` leads to this file, so it is not compiled: declare it or delete it";
+        let says = "no `mod` declares this file, so it is not compiled: declare it or delete it";
         findings.extend(forgotten.map(|path| Finding::new(path, 1, "forgotten", says)));
     }
     findings

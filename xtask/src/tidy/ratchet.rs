@@ -10,7 +10,7 @@ use std::{
 };
 
 const FILE: &str = "xtask/ratchet.txt";
-const HEADER: &str = "# Old sins, each with how bad it is: path, rule, number. The list may only shrink.\n\
+const HEADER: &str = "# Known violations, each with its size: path, rule, number. The list may only shrink.\n\
     # `cargo xtask tidy --accept` lowers and removes entries; `--accept --grow` adds, which needs a reason in its commit.\n";
 
 /// Identifies a violation by its path and rule.

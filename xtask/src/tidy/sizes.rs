@@ -64,7 +64,7 @@ fn measure_source(path: &str, source: &Source, sizes: &mut Sizes) {
 fn check_base_size(workspace: &Workspace) -> Option<Finding> {
     let base = workspace.packages.iter().find(|package| package.directory == "crates/base")?;
     let lines: usize = workspace.sources_of(base).filter(|(_, source)| !source.test).map(|(_, source)| source.lines()).sum();
-    let says = format!("base has {lines} lines, over the limit of {MAX_BASE_LINES}: move out what knows too much");
+    let says = format!("base has {lines} lines, over the limit of {MAX_BASE_LINES}: move out the code that is specific to Roost");
     (lines > MAX_BASE_LINES).then(|| Finding::new(&base.manifest_path, 1, "base-lines", says).with_size(lines))
 }
 
@@ -156,7 +156,7 @@ impl<'ast> Visit<'ast> for Visitor<'_> {
         let methods = item.items.iter().filter(|item| matches!(item, TraitItem::Fn(_))).count();
         if methods > MAX_METHODS {
             let says = format!(
-                "the trait `{}` has {methods} methods, over the limit of {MAX_METHODS}: split it by who calls them",
+                "the trait `{}` has {methods} methods, over the limit of {MAX_METHODS}: split it by caller",
                 item.ident
             );
             self.report(item.trait_token.span.start().line, format!("trait-methods/{}", item.ident), says, methods);

@@ -87,7 +87,7 @@ fn documents_that_are_missing() {
     fs::remove_file(root.path().join("docs/dependencies.md")).unwrap();
     let says = [
         "ARCHITECTURE.md:1: is missing: it has the import table, below `## The import table`",
-        "docs/dependencies.md:1: is missing: it says of each dependency why it and not another",
+        "docs/dependencies.md:1: is missing: it must explain why each dependency was chosen",
     ];
     assert_eq!(check(&root, Mode::Check), says);
 }
@@ -96,8 +96,8 @@ fn documents_that_are_missing() {
 fn dependencies_and_their_reasons() {
     let changed = [("docs/dependencies.md", "| `serde` | like `libc` |\n| `toml` | - |\n")];
     let says = [
-        "Cargo.toml:5: the dependency `libc` has no row in docs/dependencies.md: say why it and not another, and its licence",
-        "docs/dependencies.md:2: `toml` is no dependency of the workspace: remove the row",
+        "Cargo.toml:5: the dependency `libc` has no row in docs/dependencies.md: explain why it was chosen, and state its licence",
+        "docs/dependencies.md:2: `toml` is not a dependency of the workspace: remove the row",
     ];
     assert_eq!(findings(&changed), says);
 }
@@ -123,7 +123,7 @@ fn a_base_that_grows() {
         findings(&changes)
     };
     assert_eq!(base(150), NONE);
-    let says = "crates/base/Cargo.toml:1: base has 1501 lines, over the limit of 1500: move out what knows too much";
+    let says = "crates/base/Cargo.toml:1: base has 1501 lines, over the limit of 1500: move out the code that is specific to Roost";
     assert_eq!(base(151), [says]);
 }
 
@@ -160,7 +160,7 @@ fn files_that_use_each_other_in_a_cycle() {
         findings(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
     };
     let says =
-        "crates/api/src/a.rs:1: 2 files use each other in a circle: a → b (B); b → a (A): give what they share a file of its own";
+        "crates/api/src/a.rs:1: 2 files use each other in a cycle: a → b (B); b → a (A): give what they share a file of its own";
     let both = "pub mod a;\npub mod b;\npub use b::B;";
     assert_eq!(files(both, "use crate::b::B;\npub struct A;", "use super::a::A;\nmod c;\npub struct B;"), [says]);
     // A cycle is also found through a re-export, and through a path without `use`.
@@ -196,7 +196,7 @@ fn many_parameters_and_methods() {
     let methods =
         |count: usize| format!("trait Foo {{ type T; {} }}", (0..count).map(|n| format!("fn f{n}(&self);")).collect::<String>());
     assert_eq!(file(&methods(8)), NONE);
-    let says = "crates/api/src/lib.rs:2: the trait `Foo` has 9 methods, over the limit of 8: split it by who calls them";
+    let says = "crates/api/src/lib.rs:2: the trait `Foo` has 9 methods, over the limit of 8: split it by caller";
     assert_eq!(file(&methods(9)), [says]);
 }
 
@@ -244,7 +244,7 @@ fn undeclared_files() {
     assert_eq!(findings(&files), NONE);
     let mut more = files.to_vec();
     more.push(("crates/api/src/x.rs", "//! M.\n"));
-    let says = "crates/api/src/x.rs:1: no `mod` leads to this file, so it is not compiled: declare it or delete it";
+    let says = "crates/api/src/x.rs:1: no `mod` declares this file, so it is not compiled: declare it or delete it";
     assert_eq!(findings(&more), [says]);
 }
 

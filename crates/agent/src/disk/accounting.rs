@@ -299,7 +299,7 @@ mod tests {
             shares.record_usage(&space(0), key, own_usage(100));
         }
         assert!(shares.find_violations(&space(0), &all).is_empty());
-        assert!(shares.due_for_measurement(&space(0), &all).is_empty(), "and nobody is weighed again and again");
+        assert!(shares.due_for_measurement(&space(0), &all).is_empty(), "containers are not measured repeatedly");
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
         let limited = told.iter().any(|told| told.consumer.limit.is_some());
         let (after, looked) = Scope::blocking(move || {
             let looked = check_disk(&looking, &mut watch, &told).unwrap_or_else(|error| {
-                tracing::warn!(%error, "the disk cannot be looked at");
+                tracing::warn!(%error, "cannot check the disk");
                 CheckResult { nearly_full: watch.nearly_full, time_to_fill: Duration::ZERO, violations: Vec::new() }
             });
             (watch, looked)
@@ -103,7 +103,7 @@ pub fn release_reserve_if_full(state_dir: &Path) {
         if some { Ok(()) } else { reserve::release(&state_dir.join(RESERVE_DIR)) }
     });
     if let Err(error) = given {
-        tracing::warn!(%error, "no room can be made");
+        tracing::warn!(%error, "cannot release the reserved disk space");
     }
 }
 
@@ -203,7 +203,7 @@ fn maintain_reserve(ctx: &AgentContext, space: &DiskSpace) {
             space.low_threshold().files
         )
     });
-    ctx.set_problem("disk", done.err().map(|error| format!("no room can be kept on the disk: {error}")).or(short));
+    ctx.set_problem("disk", done.err().map(|error| format!("cannot reserve space on the disk: {error}")).or(short));
 }
 
 /// Marks a container as failed, which stops its pod until the user starts it again or the job's instance is replaced.

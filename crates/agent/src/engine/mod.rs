@@ -65,7 +65,7 @@ impl Engine {
         let folder = setup.state_dir.join(volumes::VOLUMES_DIR);
         let cleared = Scope::blocking(move || volumes::remove_incomplete(&folder)).await.map_err(StartError::Other)?;
         if let Err(error) = cleared {
-            tracing::warn!(%error, "what was left of unfinished volumes stays");
+            tracing::warn!(%error, "cannot remove the remains of unfinished volumes");
         }
         let key_file = setup.state_dir.join(projected_writer::SECRETS_KEY_FILE);
         let secrets = Keys::load(&key_file).unwrap_or_else(|_| Keys::empty(&key_file));

@@ -68,7 +68,7 @@ pub async fn run(ctx: Arc<AgentContext>, changed: ChangedReceiver) -> Result<(),
     loop {
         if !again {
             tokio::select! {
-                woken = wakes.changed() => woken.map_err(|_| "nobody can say any more that a pod changed".to_owned())?,
+                woken = wakes.changed() => woken.map_err(|_| "the channel for pod change notifications is closed".to_owned())?,
                 () = tokio::time::sleep(RESYNC_INTERVAL) => {}
             }
         }

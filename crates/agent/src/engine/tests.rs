@@ -347,7 +347,7 @@ async fn a_failed_liveness_probe_starts_it_again_in_place_whatever_its_policy() 
     agent.assign(1, live).await;
     let first = agent.wait_until(POD_ID, "healthy", |report| report.health == Health::Healthy).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(agent.instance(POD_ID).unwrap().pid, first.pid, "nothing is done to who lives");
+    assert_eq!(agent.instance(POD_ID).unwrap().pid, first.pid, "a live container is not restarted");
     code.store(1, std::sync::atomic::Ordering::Relaxed);
     let again = agent.wait_until(POD_ID, "started again", |report| report.restarts == 1 && report.phase == Phase::Running).await;
     assert_ne!(again.pid, first.pid);
@@ -415,7 +415,7 @@ async fn a_container_starts_when_its_dependency_is_healthy_even_after_an_agent_r
     drop(agent);
     let agent = bed.agent().await;
     agent.wait_until(POD_ID, "it still waits", waits).await;
-    assert_eq!((early.load(Relaxed), bed.runtime.faults.count("proceed")), (0, 0), "nobody checks who has not begun");
+    assert_eq!((early.load(Relaxed), bed.runtime.faults.count("proceed")), (0, 0), "a container is not checked before it starts");
     code.store(0, Relaxed);
     agent.wait_until(POD_ID, "all are healthy", |report| report.health == Health::Healthy && report.message.is_none()).await;
     assert_eq!((bed.runtime.faults.count("ensure"), bed.runtime.faults.count("proceed")), (1, 1));
@@ -476,7 +476,7 @@ async fn the_next_agent_adopts_what_runs_keeps_its_health_and_restarts_nothing()
     bed.runtime.set_script(Box::new(|_, _| (1, Vec::new())));
     let next = bed.agent().await;
     let report = next.engine.report();
-    assert_eq!((report.generation, &report.instances[&POD_ID]), (7, &before), "as the former one said, at once");
+    assert_eq!((report.generation, &report.instances[&POD_ID]), (7, &before), "the first report matches the previous agent's");
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!((bed.runtime.faults.count("ensure"), bed.runtime.faults.count("stop")), (1, 0));
     let refused = next.engine.assign(assignment_with(6, add_health_check)).await.unwrap_err();

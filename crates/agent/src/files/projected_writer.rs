@@ -94,7 +94,7 @@ impl Delivery {
 
     /// Writes the files, and deletes files that no longer belong in the projected directories. This blocks.
     pub fn write(&self, keys: &Keys) -> Result<(), DriverError> {
-        let failed = |error: io::Error| DriverError::retryable(format!("files cannot be given: {error}"));
+        let failed = |error: io::Error| DriverError::retryable(format!("files cannot be written: {error}"));
         for folder in &self.directories {
             DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(failed)?;
             for entry in fs::read_dir(folder).map_err(failed)?.flatten().map(|entry| entry.path()) {
@@ -112,7 +112,7 @@ impl Delivery {
                 }
             };
             write_in_place(host_path, file, &text)
-                .map_err(|error| DriverError::retryable(format!("{path} cannot be given: {error}")))?;
+                .map_err(|error| DriverError::retryable(format!("{path} cannot be written: {error}")))?;
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl Delivery {
 
 fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
     let value = keys.open(text).map_err(|error| error.message)?;
-    base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is no Base64".to_owned())
+    base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is not valid Base64".to_owned())
 }
 
 /// Overwrites a file in place, so that processes that have it open or mounted see the new text. The file is never empty in
@@ -147,7 +147,7 @@ pub async fn deliver(ctx: &Arc<AgentContext>, id: InstanceId, delivery: Delivery
     let Delivery { notifications, versions, .. } = delivery.await.map_err(DriverError::retryable)??;
     for Notification { container, action } in notifications {
         notify_container(ctx, id, &container, &action).await.map_err(|why| {
-            DriverError::retryable(format!("container {container} has new files, and could not be told: {why}"))
+            DriverError::retryable(format!("container {container} has new files, and could not be notified: {why}"))
         })?;
     }
     Ok(versions)
@@ -188,7 +188,7 @@ pub fn remove(directory: &Path, id: InstanceId) {
     if let Err(error) = fs::remove_dir_all(directory.join(id.to_string()))
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%id, %error, "files that a container was given cannot be removed");
+        tracing::warn!(%id, %error, "cannot remove the projected files of a container");
     }
 }
 

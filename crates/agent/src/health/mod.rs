@@ -290,7 +290,7 @@ mod tests {
         assert_eq!(pod_health(&probes("readiness")), Health::Starting);
         assert_eq!(after("readiness", Ok(())), (Health::Healthy, false));
         assert_eq!(after("readiness", failed()), (Health::Unready, false));
-        assert_eq!(pod_health(&probes("liveness")), Health::Healthy, "it says nothing of that");
+        assert_eq!(pod_health(&probes("liveness")), Health::Healthy, "a liveness probe does not affect health");
         assert_eq!(after("liveness", failed()), (Health::Healthy, true));
         assert_eq!(pod_health(&probes("startup")), Health::Starting);
         assert_eq!(after("startup", failed()), (Health::Starting, true));

@@ -208,7 +208,7 @@ async fn send_output(relayed: impl Future<Output = Result<bool>>, mut end: ExitW
         Ok(false) => {
             let known = tokio::time::timeout(EXIT_CODE_TIMEOUT, end.exit.wait_for(Option::is_some)).await;
             let code = known.ok().and_then(|known| known.ok().and_then(|code| *code));
-            end.send_exit(code.ok_or_else(|| Error::failed("the process that looks after the container is gone")), to).await;
+            end.send_exit(code.ok_or_else(|| Error::failed("the container's shim is gone")), to).await;
         }
         Err(error) => return tracing::debug!(%error, "attach"),
     }

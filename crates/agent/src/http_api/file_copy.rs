@@ -144,7 +144,7 @@ pub fn body_reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
             let piece = match tokio::time::timeout(STALL_TIMEOUT, pieces.next()).await {
                 Ok(Some(piece)) => piece.map_err(io::Error::other),
                 Ok(None) => break,
-                Err(_) => Err(stall_error("came")),
+                Err(_) => Err(stall_error("was received")),
             };
             let last = piece.is_err();
             if sender.send(piece).await.is_err() || last {
@@ -187,7 +187,7 @@ impl Write for BodyWriter {
         match self.timers.block_on(taken) {
             Ok(Ok(())) => Ok(bytes.len()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
-            Err(_) => Err(stall_error("was taken")),
+            Err(_) => Err(stall_error("was read")),
         }
     }
 

@@ -73,7 +73,7 @@ fn require_logging(ctx: &AgentContext, id: InstanceId, container: &Name) -> Resu
     }
     let name = state.pods.get(&id).map(|pod| pod.record.display.clone()).unwrap_or_default();
     Err(Error::conflict(format!("no log of {name} is kept: it was made with --log-driver none"))
-        .hint(format!("hear what it says from now on: roost attach {name}")))
+        .hint(format!("see its output from now on: roost attach {name}")))
 }
 
 /// Whether the log is complete: the instance is gone, or its process has exited and only a user can restart it.

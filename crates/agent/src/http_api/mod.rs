@@ -118,7 +118,7 @@ async fn servers_only(State(ctx): AppState, who: Principal, request: Request, ne
             ApiError(Error::not_allowed(format!("server {name} is not in this cluster any more"))).into_response()
         }
         Principal::Root | Principal::Server { .. } => next.run(request).await,
-        other => ApiError(Error::not_allowed(format!("{other} may not speak with agents: ask the manager"))).into_response(),
+        other => ApiError(Error::not_allowed(format!("{other} may not call agents directly: ask the manager"))).into_response(),
     }
 }
 
@@ -130,7 +130,7 @@ async fn manager_moved(
     Body(address): Body<SocketAddr>,
 ) -> Result<Json<()>, ApiError> {
     if manager.handle_announcement(address)? {
-        tracing::warn!(%address, "the manager has moved: this process begins anew");
+        tracing::warn!(%address, "the manager has moved: this process restarts");
         ctx.scope.stop();
     }
     Ok(Json(()))
@@ -199,7 +199,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for ApiQuery<T> {
         let query = Query::<T>::from_request_parts(parts, state).await;
         query
             .map(|Query(asked)| Self(asked))
-            .map_err(|error| ApiError(Error::usage(format!("the query does not fit: {}", error.body_text()))))
+            .map_err(|error| ApiError(Error::usage(format!("the query is invalid: {}", error.body_text()))))
     }
 }
 

@@ -141,7 +141,7 @@ mod tests {
         let mut first: Vec<StreamPermit> = (0..half).map(|_| take("root").unwrap()).collect();
         let refused = take("root").err().unwrap();
         assert_eq!(refused.message, "16 copies are under way for root on this server, and no more may: end some first");
-        assert!(limits.try_acquire(StreamKind::Logs, "root").is_ok(), "another kind has its own places");
+        assert!(limits.try_acquire(StreamKind::Logs, "root").is_ok(), "another kind has its own limit");
         let _second: Vec<StreamPermit> = (0..half).map(|_| take("server s2").unwrap()).collect();
         let refused = take("server s3").err().unwrap();
         assert_eq!(refused.message, "32 copies are under way on this server, and no more may: end some first");
@@ -149,7 +149,7 @@ mod tests {
         assert!(take("server s3").is_ok());
         drop(first);
         assert_eq!(limits.count(StreamKind::Archives), half);
-        assert_eq!(limits.lock().len(), 1, "who has none is forgotten");
+        assert_eq!(limits.lock().len(), 1, "callers without streams are removed from the map");
     }
 
     #[tokio::test(start_paused = true)]

@@ -46,7 +46,7 @@ impl BlobSource for CancellableSource {
     }
 }
 
-const CANCELLED: &str = "the copy was given up, for content is being removed";
+const CANCELLED: &str = "the copy was cancelled because content is being removed";
 
 struct Reader {
     from: Box<dyn Read + Send>,

@@ -106,7 +106,7 @@ impl BlobSource for Peers {
         self.holders.lock().ignore_poison().remove(image);
         Err(DriverError::retryable(match answers.is_empty() {
             true => format!("{digest} is not here, and there is no other server to ask"),
-            false => format!("{digest} is not here, and nobody else gave it: {}", answers.join("; ")),
+            false => format!("{digest} is not here, and no other server provided it: {}", answers.join("; ")),
         }))
     }
 }

@@ -27,9 +27,9 @@ pub async fn run(options: Options) -> std::result::Result<(), String> {
         let pause = match is_due(&options.identity, now) {
             Ok(false) => CHECK_INTERVAL,
             Ok(true) => match renew(&options).await {
-                Ok(()) => return Err("this server has a new certificate, and begins anew with it".to_owned()),
+                Ok(()) => return Err("this server has a new certificate, and restarts to use it".to_owned()),
                 Err(error) => {
-                    tracing::warn!(%error, "this server's certificate ends soon, and there is no new one yet");
+                    tracing::warn!(%error, "this server's certificate expires soon and could not be renewed yet");
                     RETRY_INTERVAL
                 }
             },

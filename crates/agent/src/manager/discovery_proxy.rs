@@ -16,7 +16,7 @@ use wire::{client::Client, server::ApiError};
 pub async fn serve(manager: Client, path: PathBuf, scope: Scope) -> Result<(), String> {
     if let Some(folder) = path.parent() {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        made.map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
+        made.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
     }
     let router =
         Router::new().route(DISCOVERY, get(forward).post(submit)).layer(DefaultBodyLimit::max(REQUEST_BODY)).with_state(manager);

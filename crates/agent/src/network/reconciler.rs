@@ -140,7 +140,7 @@ fn exclude_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<Hel
 
 fn port_conflict_message(taken: &[HeldPort]) -> Option<String> {
     let one = |held: &HeldPort| {
-        format!("port {} is not published here, for {} has it", held.protocol.format_port(held.port), held.program)
+        format!("port {} is not published here, because {} is using it", held.protocol.format_port(held.port), held.program)
     };
     (!taken.is_empty()).then(|| taken.iter().map(one).collect::<Vec<_>>().join("; "))
 }
@@ -170,7 +170,7 @@ mod tests {
         let taken = [held(22, Protocol::Tcp), held(53, Protocol::Udp)];
         assert_eq!(without_taken_ports(&wanted, &taken).routes, [route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
         assert_eq!(without_taken_ports(&wanted, &[]), wanted);
-        assert_eq!(port_conflict_message(&taken[..1]).as_deref(), Some("port 22 is not published here, for sshd has it"));
+        assert_eq!(port_conflict_message(&taken[..1]).as_deref(), Some("port 22 is not published here, because sshd is using it"));
         assert_eq!(port_conflict_message(&[]), None);
 
         assignment.routes = Arc::new(vec![Route { count: 45_536, ..route(20_000, Protocol::Udp) }]);

@@ -73,7 +73,7 @@ pub enum ActionResult {
 impl Action {
     /// Collects the inputs of a step from the locked state.
     pub fn from_step(ctx: &AgentContext, state: &State, id: InstanceId, step: &Step) -> Result<Self, DriverError> {
-        let pod = state.pods.get(&id).ok_or_else(|| DriverError::fatal("the pod is forgotten"))?;
+        let pod = state.pods.get(&id).ok_or_else(|| DriverError::fatal("the pod is no longer tracked"))?;
         let runtime = |kind| ctx.runtime(kind).ok_or_else(|| runtime_unavailable(ctx, kind));
         let assignment = || state.desired(id).zip(state.assignment.as_ref()).ok_or_else(not_assigned);
         Ok(match step {
@@ -236,7 +236,7 @@ pub fn runtime_unavailable(ctx: &AgentContext, kind: ContainerKind) -> DriverErr
 }
 
 fn not_assigned() -> DriverError {
-    DriverError::retryable("nothing is told of it any more")
+    DriverError::retryable("the pod is no longer in the assignment")
 }
 
 /// Resolves the pod as it would be started now in the given network namespace, and returns it with its runtime.

@@ -76,12 +76,12 @@ mod tests {
             remaining_wait(&line, InstanceId(id), |other| ahead[usize::try_from(other.0).unwrap() - 1])
         };
         let up = |seconds| PredecessorState::Up(Duration::from_secs(seconds));
-        assert_eq!(at(1, [PredecessorState::Starting; 2]), None, "the first waits for nobody");
+        assert_eq!(at(1, [PredecessorState::Starting; 2]), None, "the first pod does not wait");
         assert_eq!(at(2, [PredecessorState::Starting, PredecessorState::Starting]), Some(POLL_INTERVAL));
         assert_eq!(at(2, [up(2), PredecessorState::Starting]), Some(Duration::from_secs(3)));
         assert_eq!(at(2, [up(5), PredecessorState::Starting]), None);
         assert_eq!(at(3, [up(9), PredecessorState::Starting]), Some(POLL_INTERVAL));
-        assert_eq!(at(3, [PredecessorState::Skipped, up(0)]), None, "nobody waits for what cannot start");
+        assert_eq!(at(3, [PredecessorState::Skipped, up(0)]), None, "a pod that cannot start is skipped");
         assert_eq!(remaining_wait(&line, InstanceId(9), |_| PredecessorState::Starting), None);
     }
 }

@@ -284,6 +284,6 @@ mod tests {
         assert_eq!(tokio::join!(control.wait(), rest).0.unwrap(), 300);
         let (control, keeper) = pair();
         drop(keeper);
-        assert!(control.wait().await.unwrap_err().message.contains("looked after"));
+        assert!(control.wait().await.unwrap_err().message.contains("monitored the command"));
     }
 }

@@ -37,7 +37,7 @@ impl Hold {
             }
             drop(state);
             if base::env::timer().saturating_duration_since(began) > ACQUIRE_TIMEOUT {
-                return Err(Error::conflict(format!("instance {id} is being stopped or read by somebody else: try again later")));
+                return Err(Error::conflict(format!("instance {id} is being stopped or read by another operation: try again later")));
             }
             sleep(POLL_INTERVAL);
         }
@@ -94,7 +94,7 @@ impl Drop for Hold {
             // If thawing fails, the pod's worker retries, because the assignment does not want the pod frozen.
             match self.ctx.runtime_of(self.id).map(|runtime| runtime.freeze(self.id, false)) {
                 Some(Ok(())) => self.record_frozen(false),
-                Some(Err(error)) => tracing::warn!(id = %self.id, %error, "still held after it was read"),
+                Some(Err(error)) => tracing::warn!(id = %self.id, %error, "cannot thaw the pod after reading its files"),
                 None => {}
             }
         }

@@ -182,7 +182,7 @@ pub fn create_bind_sources(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn In
             continue;
         }
         let made = fs::DirBuilder::new().recursive(true).mode(0o755).create(&mount.source);
-        made.map_err(|error| DriverError::fatal(format!("{} cannot be made on this server: {error}", mount.source)))?;
+        made.map_err(|error| DriverError::fatal(format!("{} cannot be created on this server: {error}", mount.source)))?;
     }
     Ok(())
 }

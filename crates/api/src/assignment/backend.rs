@@ -41,7 +41,7 @@ impl FromStr for Backend {
         let (address, weight) = text.split_once(" weight=").unwrap_or((text, "1"));
         match (address.parse(), weight.parse()) {
             (Ok(address), Ok(weight)) => Ok(Self { address, weight }),
-            _ => Err(format!("{text:?} is no backend: write it as 10.0.1.2:80 or 10.0.1.2:80 weight=3")),
+            _ => Err(format!("{text:?} is not a backend: write it as 10.0.1.2:80 or 10.0.1.2:80 weight=3")),
         }
     }
 }

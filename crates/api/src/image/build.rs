@@ -154,7 +154,7 @@ fn header(size: u64) -> [u8; BLOCK] {
 
 /// Checks the header of the archive's first member and returns the member's size in bytes.
 pub fn member_size(header: &[u8; BLOCK]) -> Result<u64> {
-    let wrong = |why: &str| Error::usage(format!("what was sent is no build: {why}"));
+    let wrong = |why: &str| Error::usage(format!("the upload is not a build request: {why}"));
     let name = header.split(|byte| *byte == 0).next().unwrap_or_default();
     if name != REQUEST_MEMBER.as_bytes() {
         return Err(wrong(&format!("its first member is not {REQUEST_MEMBER}")));
@@ -192,8 +192,8 @@ mod tests {
     #[test]
     fn an_invalid_first_member_is_rejected() {
         let mut block = [0u8; BLOCK];
-        assert_eq!(member_size(&block).unwrap_err().message, "what was sent is no build: its first member is not build.json");
+        assert_eq!(member_size(&block).unwrap_err().message, "the upload is not a build request: its first member is not build.json");
         block[..10].copy_from_slice(REQUEST_MEMBER.as_bytes());
-        assert_eq!(member_size(&block).unwrap_err().message, "what was sent is no build: its first member has no size");
+        assert_eq!(member_size(&block).unwrap_err().message, "the upload is not a build request: its first member has no size");
     }
 }

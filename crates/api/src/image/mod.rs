@@ -234,7 +234,7 @@ fn is_digest(text: &str) -> bool {
 }
 
 /// The error message for a prune that is rejected because images are being transferred.
-pub const TRANSFERS_IN_PROGRESS: &str = "images are on their way: try again when they are here";
+pub const TRANSFERS_IN_PROGRESS: &str = "images are being transferred: try again when the transfers have finished";
 
 /// Progress of a long image operation: one line of NDJSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -67,7 +67,7 @@ impl FromStr for Router {
     fn from_str(text: &str) -> Result<Self, String> {
         let parts = text.split_once(':').and_then(|(address, number)| Some((address.parse().ok()?, number.parse().ok()?)));
         let (address, number) =
-            parts.ok_or_else(|| format!("{text:?} is no router: write its address and AS as 10.0.0.1:65001"))?;
+            parts.ok_or_else(|| format!("{text:?} is not a router: write its address and AS as 10.0.0.1:65001"))?;
         Ok(Self { address, number })
     }
 }

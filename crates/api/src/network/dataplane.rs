@@ -202,7 +202,7 @@ pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (REGISTRY_PORT, Protocol::Tcp, "the cluster's registry"),
     (VXLAN_PORT, Protocol::Udp, "the network between servers"),
     (wireguard::PORT, Protocol::Udp, "encrypted networks between servers"),
-    (BGP_PORT, Protocol::Tcp, "routes that servers tell each other"),
+    (BGP_PORT, Protocol::Tcp, "BGP between servers"),
 ];
 
 /// Returns the purpose of a port that Roost reserves, or `None` for any other port.

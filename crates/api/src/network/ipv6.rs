@@ -57,7 +57,7 @@ impl Prefix {
     pub fn validate(self) -> Option<String> {
         let is_global = self.0.addr().segments()[0] >> 13 == 1;
         if self.0.trunc() != self.0 {
-            Some(format!("{self} is an address and no subnet: did you mean {}?", self.0.trunc()))
+            Some(format!("{self} is an address, not a subnet: did you mean {}?", self.0.trunc()))
         } else if self.0.prefix_len() > MAX_PREFIX_LEN {
             Some(format!("IPv6 subnet {self} is too small: use a prefix of {MAX_PREFIX_LEN} or less, usually 64"))
         } else if !(is_global || self.0.addr().is_unique_local()) {

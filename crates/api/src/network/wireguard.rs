@@ -105,7 +105,7 @@ impl FromStr for PublicKey {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let bytes = BASE64_STANDARD.decode(text).ok().and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or_else(|| format!("{text:?} is no WireGuard key: that has 44 characters of base64"))
+        bytes.map(Self).ok_or_else(|| format!("{text:?} is not a WireGuard key: a key has 44 characters of base64"))
     }
 }
 

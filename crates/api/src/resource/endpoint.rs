@@ -89,7 +89,7 @@ pub fn consul_agent_address(url: &str) -> Option<&str> {
 impl Resource for Endpoint {
     fn validate(&self) -> Vec<String> {
         let wrong = self.consul.iter().filter(|url| consul_agent_address(url).is_none());
-        let wrong = wrong.map(|url| format!("{url:?} is no agent of Consul: write it as http://192.0.2.7:8500"));
+        let wrong = wrong.map(|url| format!("{url:?} is not the URL of a Consul agent: write it as http://192.0.2.7:8500"));
         wrong.chain(self.access.validate(self.consul.as_deref()).map(str::to_owned)).collect()
     }
 

@@ -58,11 +58,11 @@ macro_rules! resources {
             backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
             config: Config, "configs", "a text that containers see as a file";
             db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
-            endpoint: Endpoint, "endpoints", "where services are found, by DNS and as a Consul is asked";
+            endpoint: Endpoint, "endpoints", "service discovery through DNS and a Consul-compatible API";
             lb: Lb, "lbs", "a load balancer: HAProxy, Nginx or the kernel";
-            network: Network, "networks", "containers in it reach each other, and nobody else does";
+            network: Network, "networks", "an isolated network whose containers can reach each other";
             pool: Pool, "pools", "a replicated file system for volumes: GlusterFS or MooseFS";
-            rule: Rule, "rules", "who reaches whom from one network to another";
+            rule: Rule, "rules", "allows or denies connections from one network to another";
             secret: Secret, "secrets", "a value that only chosen containers can read";
             share: Share, "shares", "a directory of one server that others mount over NFS";
             vip: Vip, "vips", "a floating IP, which moves to another server when its holder fails";

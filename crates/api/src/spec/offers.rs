@@ -121,7 +121,7 @@ fn validate_check(check: &HealthCheck) -> Option<String> {
     match &check.probe {
         _ if port == Some(0) => Some("a port is a number from 1 to 65535".to_owned()),
         _ if check.interval < MIN_CHECK_INTERVAL => Some(format!("the shortest interval is {MIN_CHECK_INTERVAL}")),
-        _ if check.retries == 0 => Some("it fails after 1 failure at least".to_owned()),
+        _ if check.retries == 0 => Some("the number of retries must be at least 1".to_owned()),
         Probe::Command(words) if words.is_empty() => Some("the command is empty".to_owned()),
         Probe::Http { options, .. } => options.validate(),
         Probe::Grpc { service, .. } if service.len() > GRPC_SERVICE_MAX => {
@@ -166,7 +166,7 @@ mod tests {
             (OfferChange::WithdrawCheck(name("up")), "c1 has no check up"),
             (check(HealthCheck::new(Probe::Tcp(0))), "check up: a port is a number from 1 to 65535"),
             (check(HealthCheck { interval: Span::millis(1), ..usual.clone() }), "check up: the shortest interval is 100ms"),
-            (check(HealthCheck { retries: 0, ..usual }), "check up: it fails after 1 failure at least"),
+            (check(HealthCheck { retries: 0, ..usual }), "check up: the number of retries must be at least 1"),
         ] {
             assert_eq!(refused(offering), why);
         }

@@ -76,7 +76,7 @@ impl Root {
             match self.read_link(&next) {
                 None => so_far = next,
                 Some(_) if links == LINKS_MAX => {
-                    return Err(Error::Invalid(format!("the links of /{} go round in a circle", path.display())));
+                    return Err(Error::Invalid(format!("the links of /{} form a loop", path.display())));
                 }
                 Some(target) => {
                     links += 1;
@@ -197,6 +197,6 @@ mod tests {
         assert_eq!(leads("lib/x/y"), Path::new("usr/lib/x/y"));
         assert_eq!(leads("usr/up/etc"), Path::new("etc"));
         assert_eq!(leads("resolv"), Path::new("run/x/resolv"));
-        assert!(root.resolve(Path::new("a/c")).unwrap_err().to_string().contains("circle"));
+        assert!(root.resolve(Path::new("a/c")).unwrap_err().to_string().contains("form a loop"));
     }
 }

@@ -28,7 +28,7 @@ impl WorkRoot {
         // Reuse the directory if it is empty, because creating a new one may fail on a full disk.
         if fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
             let gone = state.join(format!("{TRASH_PREFIX}{}", base::env::seed()));
-            fs::rename(&directory, &gone).map_err(Error::io(cannot("put aside", &directory)))?;
+            fs::rename(&directory, &gone).map_err(Error::io(cannot("rename", &directory)))?;
             create_private_dir(&directory)
                 .or_else(|_| unmount_and_remove(&gone).and_then(|()| create_private_dir(&directory)))?;
         } else {

@@ -50,7 +50,7 @@ pub fn select(root: &Root, sources: &[Source], description: &str) -> Result<Vec<
             all.push(selected(source, path));
         }
         if all.len() > MATCHES_MAX {
-            return Err(Error::Invalid(format!("{} means more than {MATCHES_MAX} files", source.path)));
+            return Err(Error::Invalid(format!("{} matches more than {MATCHES_MAX} files", source.path)));
         }
     }
     Ok(all)

@@ -56,7 +56,7 @@ impl<'a> Installation<'a> {
     pub fn app(&self) -> Result<&'a App> {
         let app = self.catalogue.find(&self.request.app)?;
         match self.record.filter(|record| record.app != app.id) {
-            Some(record) => Err(Error::conflict(format!("{} was got as {}, and its data is there", self.name, record.app))
+            Some(record) => Err(Error::conflict(format!("{} was installed as {}, and its data is there", self.name, record.app))
                 .hint(format!("get {} under another name, or: roost apps delete {}", app.id, self.name))),
             None => Ok(app),
         }

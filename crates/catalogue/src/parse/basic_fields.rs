@@ -179,6 +179,6 @@ pub fn validate_ports(prefix: &str, app: &App, out: &mut ErrorCollector) {
     }
     if matches!(app.check, Some(Check::Http(_))) && app.web.is_none() {
         let field = format!("{prefix}check.http");
-        out.add(&field, format!("{field} asks the web port, and there is none: set web"));
+        out.add(&field, format!("{field} uses the web port, and there is none: set web"));
     }
 }

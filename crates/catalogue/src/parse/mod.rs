@@ -58,7 +58,7 @@ fn parse_app(id: &str, table: Table, out: &mut ErrorCollector) -> App {
         id: id.to_owned(),
         title: fields.required_line("title", "its name as its makers write it", out),
         summary: fields.required_line("summary", "what it is for, in one line", out),
-        category: fields.required_line("category", "the shelf it stands on", out),
+        category: fields.required_line("category", "the category that it is listed under", out),
         home: basic_fields::parse_home(&mut fields, out),
         licence: fields.required_line("licence", "an SPDX expression, as in MIT, or words", out),
         image: basic_fields::parse_image(&mut fields, out),

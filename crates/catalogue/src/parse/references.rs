@@ -16,7 +16,7 @@ pub fn parse_url_optional(app: &App, word: Option<&str>, out: &mut ErrorCollecto
     match word {
         None => false,
         Some("optional" | "required") if !refers => {
-            out.add("url", "url says whether its address must be known, but no setting refers to ${url}: leave it out");
+            out.add("url", "url sets whether the app needs an address, but no setting refers to ${url}: leave it out");
             false
         }
         Some("optional") => true,

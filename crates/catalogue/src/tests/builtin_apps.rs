@@ -128,8 +128,8 @@ fn enough_apps_can_be_built_from_packages() {
         assert!(program.starts_with('/'), "{}: {program}", app.id);
         assert!(app.packaged().is_some_and(|packaged| packaged.check.is_some()), "{} has no check", app.id);
         for (path, content) in packages.files.iter().filter(|(_, content)| content.starts_with("#!")) {
-            assert!(content.contains("\nset -eu\n"), "{}: {path} goes on after an error", app.id);
-            assert!(!content.contains("set -x"), "{}: {path} says its secrets", app.id);
+            assert!(content.contains("\nset -eu\n"), "{}: {path} continues after an error", app.id);
+            assert!(!content.contains("set -x"), "{}: {path} prints its secrets", app.id);
         }
     }
 }

@@ -109,7 +109,7 @@ fn ports_and_volumes() {
     assert_errors(
         "web = 80",
         "web = 70000",
-        &["port 70000 is not a port: 1 to 65535", "check.http asks the web port, and there is none: set web"],
+        &["port 70000 is not a port: 1 to 65535", "check.http uses the web port, and there is none: set web"],
     );
     assert_errors("web = 80", "web = 81", &["web is port 81, which it does not listen on: add \"81\" to ports"]);
     assert_errors(
@@ -202,7 +202,7 @@ fn references() {
     assert_errors(
         "${url}",
         "${ulr}",
-        &["settings.HOST: ${ulr} leads nowhere: refer to name, url, database, needs, secret or setting"],
+        &["settings.HOST: ${ulr} is not a valid reference: refer to name, url, database, needs, secret or setting"],
     );
     assert_errors("${url}", "${url", &["settings.HOST: \"${database.host} ${needs.redis.host} ${url\" has a ${ without its }"]);
     assert_errors(
@@ -218,7 +218,7 @@ fn references() {
     assert_errors("known", "url = \"maybe\"\nknown", &["url \"maybe\" is not known: use required or optional"]);
     assert_eq!(
         error_messages("blog", &GOOD.replace(" ${url}", "").replace("known", "url = \"optional\"\nknown")),
-        ["apps/blog.toml: url says whether its address must be known, but no setting refers to ${url}: leave it out"]
+        ["apps/blog.toml: url sets whether the app needs an address, but no setting refers to ${url}: leave it out"]
     );
 }
 

@@ -124,7 +124,7 @@ fn one_of_everything() {
         ("H", "pgsql"),
         ("J", "pgsql://writer:p%40ss%2Fword@db-1.internal:3306/wiki"),
     ]);
-    assert_eq!(instance.env, expected, "what is given stands as it is given");
+    assert_eq!(instance.env, expected, "explicit values are used literally");
     assert_eq!(instance.secrets, ["B", "C", "D", "F", "G", "J"].map(str::to_owned).into());
 
     let mysql = Request { database: Some(database(Engine::Mysql)), ..bare };
@@ -155,7 +155,7 @@ fn exponentially_growing_values_are_rejected() {
 #[test]
 fn an_address_is_needed_only_where_it_is_used() {
     let error = request_error("ghost", |_| ());
-    assert_eq!(error.message, "ghost must know the address people reach it at: give it with -u, as in -u ghost.example.org");
+    assert_eq!(error.message, "ghost needs its public address: give it with -u, as in -u ghost.example.org");
     let catalogue = builtin_catalogue();
     let ghost = catalogue.get("ghost").unwrap();
     let instance = instantiate_or_panic(ghost, &request(ghost, &[("url", "http://10.0.4.10:2368")]));
@@ -175,16 +175,16 @@ fn settings_that_are_unknown_or_missing() {
     let error = request_error("redis", |request| request.settings = settings(&[("PASSWORD", "x")]));
     assert_eq!((error.message.as_str(), error.hint), ("redis has no setting PASSWORD", None));
     let error = request_error("minecraft", |_| ());
-    assert_eq!(error.message, "minecraft must be told EULA: give each with -s, as in -s EULA=…");
+    assert_eq!(error.message, "minecraft needs values for EULA: give each with -s, as in -s EULA=…");
     assert_eq!(error.details, ["EULA: TRUE, when you accept the licence of Minecraft"]);
     let error = request_error("roundcube", |_| ());
     assert_eq!(
         error.message,
-        "roundcube must be told ROUNDCUBEMAIL_DEFAULT_HOST and ROUNDCUBEMAIL_SMTP_SERVER: \
+        "roundcube needs values for ROUNDCUBEMAIL_DEFAULT_HOST and ROUNDCUBEMAIL_SMTP_SERVER: \
          give each with -s, as in -s ROUNDCUBEMAIL_DEFAULT_HOST=…"
     );
     let error = request_error("mysql", |request| request.settings = settings(&[("MYSQL_USER", "a\0b")]));
-    assert_eq!(error.message, "the value of MYSQL_USER cannot be one: at most 131072 bytes, none of them 0");
+    assert_eq!(error.message, "the value of MYSQL_USER is invalid: at most 131072 bytes, none of them 0");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn databases_that_are_missing_or_of_another_kind() {
 #[test]
 fn needs_that_are_missing() {
     let error = request_error("immich", |request| request.needs.clear());
-    assert_eq!(error.message, "immich needs redis beside it, and was not told where that is");
+    assert_eq!(error.message, "immich needs redis beside it, but no host was specified for it");
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn typos_get_suggestions() {
     assert_eq!(suggested_ids("wordpres"), Vec::<String>::new(), "it is the beginning of a name");
     assert_eq!(suggested_ids("worpdress"), ["wordpress"]);
     assert_eq!(suggested_ids("nextclud"), ["nextcloud"]);
-    assert_eq!(suggested_ids("maria db"), Vec::<String>::new(), "both words stand somewhere");
+    assert_eq!(suggested_ids("maria db"), Vec::<String>::new(), "both words match");
     assert_eq!(suggested_ids("posgresql x"), ["postgresql"]);
     assert_eq!(suggested_ids("qqqqqqqqq"), Vec::<String>::new());
     assert_eq!(suggested_ids("wordpress"), Vec::<String>::new(), "it was found");

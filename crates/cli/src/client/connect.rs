@@ -42,7 +42,7 @@ fn socket(global: &Global) -> Result<PathBuf> {
         n => match sandboxes.iter().position(|path| path.to_string_lossy().contains("/default/")) {
             Some(default) => Ok(sandboxes.remove(default)),
             None => Err(Error::usage(format!(
-                "{n} sandboxes run on this machine: say which with --socket <path>, or in {SOCKET_VARIABLE}"
+                "{n} sandboxes run on this machine: choose one with --socket <path>, or in {SOCKET_VARIABLE}"
             ))
             .detail(sandboxes.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" "))),
         },

@@ -20,7 +20,7 @@ const CURRENT_FILE: &str = ".current";
 fn path(file: &str) -> Result<PathBuf> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
-    let config = config.ok_or_else(|| Error::usage("contexts have no place: set HOME or XDG_CONFIG_HOME"))?;
+    let config = config.ok_or_else(|| Error::usage("there is no directory for contexts: set HOME or XDG_CONFIG_HOME"))?;
     Ok(config.join("roost/contexts").join(file))
 }
 

@@ -49,13 +49,13 @@ impl DockerConfig {
     pub fn open() -> Result<Self> {
         let own = env::var_os("DOCKER_CONFIG").filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let folder = own.or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".docker")));
-        let folder = folder.ok_or_else(|| Error::failed("nobody says where logins are kept: HOME is not set"))?;
+        let folder = folder.ok_or_else(|| Error::failed("cannot locate the saved logins: HOME is not set"))?;
         Self::read(folder.join("config.json"))
     }
 
     fn read(path: PathBuf) -> Result<Self> {
         if fs::metadata(&path).is_ok_and(|there| !there.is_file()) {
-            return Err(Error::usage(format!("{} is no file", path.display())));
+            return Err(Error::usage(format!("{} is not a regular file", path.display())));
         }
         let fields = match crate::input::bytes(&path) {
             Ok(bytes) => api::primitives::text::json(&bytes, &format!("docker's configuration {}", path.display()))?,
@@ -190,7 +190,7 @@ fn query_helper(helper: &str, registry: &str) -> Result<Option<Login>> {
     }
     let answer = check_helper_status(helper, answer)?;
     let answer: Value = serde_json::from_slice(&answer)
-        .map_err(|error| Error::failed(format!("docker-credential-{helper} answered something else than a login: {error}")))?;
+        .map_err(|error| Error::failed(format!("docker-credential-{helper} did not return a valid login: {error}")))?;
     match (answer["Username"].as_str(), answer["Secret"].as_str()) {
         (Some(user), Some(password)) if !user.is_empty() => Ok(Some(login(user, password))),
         _ => Ok(None),
@@ -212,7 +212,7 @@ fn check_helper_status(helper: &str, answer: Output) -> Result<Vec<u8>> {
 fn run_helper(helper: &str, verb: &str, input: &str) -> Result<Output> {
     let program = format!("docker-credential-{helper}");
     if !helper.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-        return Err(Error::usage(format!("{helper:?} is no credential helper")));
+        return Err(Error::usage(format!("{helper:?} is not a valid credential helper")));
     }
     let failed = |error: std::io::Error| Error::failed(format!("{program} cannot be run: {error}"));
     let mut child = Command::new(&program)
@@ -262,7 +262,7 @@ fn read_helper_output(mut out: File) -> std::io::Result<Vec<u8>> {
             length => text.extend_from_slice(&piece[..length]),
         }
         if text.len() > MAX_OUTPUT_BYTES {
-            return Err(std::io::Error::other("it says more than any login has"));
+            return Err(std::io::Error::other("its output is too long for a login"));
         }
     }
 }
@@ -319,7 +319,7 @@ mod tests {
     fn endless_helper_output_is_rejected() {
         let mut endless = Command::new("cat").arg("/dev/zero").stdout(Stdio::piped()).spawn().unwrap();
         let out = File::from(OwnedFd::from(endless.stdout.take().unwrap()));
-        assert_eq!(read_helper_output(out).unwrap_err().to_string(), "it says more than any login has");
+        assert_eq!(read_helper_output(out).unwrap_err().to_string(), "its output is too long for a login");
         endless.wait().unwrap();
     }
 
@@ -343,7 +343,7 @@ mod tests {
             assert!(message.contains(says) && !message.contains("hunter2"), "{message}");
         }
         let evil = kept(json!({ "credsStore": "../../bin/x" }));
-        assert!(evil.find("a.example").unwrap_err().message.contains("no credential helper"));
+        assert!(evil.find("a.example").unwrap_err().message.contains("not a valid credential helper"));
         let absent = kept(json!({ "credHelpers": { "a.example": "of-nobody" } }));
         assert!(absent.find("a.example").unwrap_err().message.contains("docker-credential-of-nobody cannot be run"));
         assert_eq!(absent.find("b.example").unwrap(), None);

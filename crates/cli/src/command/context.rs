@@ -124,7 +124,7 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
     let name = args.name.unwrap_or(me.cluster);
     let former = contexts::link(&name).ok().flatten();
     if name.as_str() == LOCAL || former.as_ref().is_some_and(|former| former.authority != link.authority) {
-        return Err(Error::conflict(format!("context {name} leads to another cluster: choose another name with --name")));
+        return Err(Error::conflict(format!("context {name} points to another cluster: choose another name with --name")));
     }
     if !is_named && former.as_ref().is_some_and(|former| former.token != link.token) {
         let error = Error::conflict(format!("context {name} has another token"));

@@ -108,7 +108,7 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
         // A signal ended this process, and the remote command ends with it.
         Outcome::Interrupted(signal) => u8::try_from(128 + signal).unwrap_or(1),
         Outcome::Detached => {
-            message::note(&format!("left the command, which runs on in {}", args.target));
+            message::note(&format!("detached from the command, which keeps running in {}", args.target));
             0
         }
         other => session::report_outcome(&other, &args.target),

@@ -79,7 +79,7 @@ fn edit_block(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8
         (Some(begin), Some(end)) if begin < end => (&lines[..begin], &lines[begin + 1..end], &lines[end + 1..]),
         _ => {
             return Err(Error::failed(format!(
-                "the hosts file has half a block: it needs both {BEGIN:?} and {END:?}, or neither"
+                "the hosts file has an incomplete Roost block: it needs both {BEGIN:?} and {END:?}, or neither"
             )));
         }
     };

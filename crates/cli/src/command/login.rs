@@ -64,7 +64,7 @@ pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
 
 async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
     let at_terminal = terminal::is_interactive();
-    let missing = || Error::usage("nobody says who logs in").hint("as in: roost login registry.example -u me --password-stdin");
+    let missing = || Error::usage("a user name and a password are required").hint("as in: roost login registry.example -u me --password-stdin");
     let user = match &args.username {
         Some(user) => user.clone(),
         None if at_terminal => prompt(&format!("User at {registry}: "), false).await?,
@@ -72,7 +72,7 @@ async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
     };
     let password = match &args.password {
         Some(password) => {
-            message::note("others on this machine can see a password on the command line: --password-stdin keeps it to yourself");
+            message::note("other users of this machine can see a password on the command line: use --password-stdin");
             password.clone()
         }
         None if at_terminal && !args.password_stdin => prompt("Password: ", true).await?,
@@ -99,7 +99,7 @@ pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
     }
     let unheard = |error: std::io::Error| match error.kind() {
         std::io::ErrorKind::Interrupted => Error::new(Kind::Interrupted, "interrupted: nothing was changed"),
-        _ => Error::failed(format!("cannot read what is typed: {error}")),
+        _ => Error::failed(format!("cannot read the input: {error}")),
     };
     line.map(|line| line.trim_end_matches(['\r', '\n']).to_owned()).map_err(unheard)
 }
@@ -110,6 +110,6 @@ pub fn logout(args: &LogoutArgs) -> Result<()> {
     if DockerConfig::open()?.remove(registry)? {
         return output::print(&format!("Removing login credentials for {registry}\n"));
     }
-    message::note(&format!("nobody is logged in to {registry}"));
+    message::note(&format!("not logged in to {registry}"));
     Ok(())
 }

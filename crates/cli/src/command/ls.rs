@@ -199,7 +199,7 @@ pub async fn metrics(client: &Client, server: Option<api::Name>) -> Result<()> {
     let mut text = String::new();
     let path = server.map_or_else(|| path::METRICS.to_owned(), |server| format!("{}/servers/{server}", path::SCRAPE));
     let mut body = client.download(&path).await?;
-    body.read_to_string(&mut text).await.map_err(|error| Error::failed(format!("metrics broke off: {error}")))?;
+    body.read_to_string(&mut text).await.map_err(|error| Error::failed(format!("cannot read the metrics: {error}")))?;
     output::print(&text)
 }
 

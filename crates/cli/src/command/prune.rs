@@ -31,12 +31,12 @@ pub struct PruneArgs {
 /// Runs `roost prune`, and prints the names of the removed containers.
 pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
-        return Err(Error::usage(format!("containers cannot be told apart by {key} here: use label=key, or label=key=value")));
+        return Err(Error::usage(format!("containers cannot be filtered by {key} here: use label=key, or label=key=value")));
     }
     let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let targets: Vec<String> = all.into_iter().filter(|view| is_prunable(view, &args.filter)).map(|view| view.name).collect();
     if targets.is_empty() {
-        message::note("no container is there that does not run");
+        message::note("there are no stopped containers");
         return Ok(0);
     }
     if !args.force && !args.change.dry_run {

@@ -134,7 +134,7 @@ fn name_patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
         let bare = text.replacen("^/", "^", 1);
         let bare = bare.strip_prefix('/').unwrap_or(&bare);
         Regex::new(&bare.replace('_', "-"))
-            .map_err(|_| Error::usage(format!("{text:?} is no regular expression: write a part of the name, or ^name$")))
+            .map_err(|_| Error::usage(format!("{text:?} is not a regular expression: write a part of the name, or ^name$")))
     };
     filters.iter().filter(|PairArg(key, _)| key == "name").map(|PairArg(_, text)| pattern(text)).collect()
 }

@@ -95,7 +95,7 @@ pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
             send_port_change(client, target, PortChange { port, remove: false }, args.change.dry_run).await
         }
         _ if args.list => list(client, args.target.as_deref(), &args.output).await.map(|()| 0),
-        _ => Err(Error::usage("say which container and port: roost publish c1 8080:80")),
+        _ => Err(Error::usage("specify a container and a port: roost publish c1 8080:80")),
     }
 }
 

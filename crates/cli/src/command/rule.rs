@@ -92,7 +92,7 @@ fn parse_port(text: &str) -> Result<(u16, Protocol)> {
         Some((number, "udp")) => (number, Protocol::Udp),
         Some(_) => ("", Protocol::Tcp),
     };
-    let number = number.parse().map_err(|_| Error::usage(format!("{text:?} is no port: write it as 5432 or 53/udp")))?;
+    let number = number.parse().map_err(|_| Error::usage(format!("{text:?} is not a port: write it as 5432 or 53/udp")))?;
     Ok((number, protocol))
 }
 
@@ -117,7 +117,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         None => {
             let parts = [args.from.to_string(), args.to.to_string()].into_iter();
             let parts = parts.chain(port.map(|(port, protocol)| protocol.format_port(port).replace('/', "-")));
-            Name::parse("rule", &parts.collect::<Vec<_>>().join("-")).map_err(|error| error.hint("say --name"))?
+            Name::parse("rule", &parts.collect::<Vec<_>>().join("-")).map_err(|error| error.hint("give a name with --name"))?
         }
     };
     let (port, protocol) = port.map_or((None, Protocol::Tcp), |(port, protocol)| (Some(port), protocol));

@@ -46,7 +46,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
     let watched = match &targets[..] {
         _ if !attach && !interactive || change.dry_run => None,
         [one] => Some(one.clone()),
-        _ => return Err(Error::usage("one container is watched at a time").hint("name one, or leave out -a and -i")),
+        _ => return Err(Error::usage("only one container can be attached to at a time").hint("name one, or leave out -a and -i")),
     };
     let verb = if watched.is_some() { Action::StartAttached } else { Action::Start };
     let code = lifecycle::power(client, PowerArgs { targets, change }, verb).await?;

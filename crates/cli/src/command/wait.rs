@@ -73,7 +73,7 @@ pub async fn port(client: &Client, args: PortCommandArgs) -> Result<()> {
     let lines: String = found.map(|port| format!("{}:{}\n", port.listen_address(), port.host)).collect();
     if lines.is_empty() {
         let port = wanted.protocol.format_port(wanted.container);
-        return Err(Error::not_found(format!("no port of the server leads to port {port} of {}", args.target)));
+        return Err(Error::not_found(format!("no port of the server is forwarded to port {port} of {}", args.target)));
     }
     output::print(&lines)
 }

@@ -84,7 +84,7 @@ fn parse_error(line: &str) -> Option<String> {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => None,
         ErrorKind::MissingRequiredArgument if bare => None,
-        _ => Some(format!("{line:?} is no command: {}", error.to_string().lines().next().unwrap_or_default())),
+        _ => Some(format!("{line:?} is not a valid command: {}", error.to_string().lines().next().unwrap_or_default())),
     }
 }
 
@@ -152,7 +152,7 @@ fn commands_in_messages_are_valid() {
         crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| find_files(&path, "rs"));
     // These two test files contain commands that are invalid on purpose.
     let texts =
-        sources.filter(|path| !path.ends_with("cli/src/hints.rs") && !path.ends_with("cli/src/released.rs")).flat_map(|path| {
+        sources.filter(|path| !path.ends_with("cli/src/consistency/suggested_commands.rs") && !path.ends_with("cli/src/consistency/released_commands.rs")).flat_map(|path| {
             let (text, mut found) = (fs::read_to_string(&path).unwrap(), Vec::new());
             collect_literals(text.parse().unwrap(), &mut found);
             found.into_iter().map(move |text| (path.display().to_string(), text))

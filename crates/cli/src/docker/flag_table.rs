@@ -121,11 +121,11 @@ fn render_page() -> (String, usize, usize) {
 
 const HEAD: &str = "# What docker's flags do here
 
-`roost` takes the lines of `docker run`, `create`, `exec`, `ps`, `logs`, `cp`, `rm`, `inspect`, `stats`, `build`, `images`, `pull` and `push`
-as they are: everything behind the image is the command. Of each flag this table says whether it does what it does there, has no effect
-(which is then said in a line), or is refused. Flags that docker has for Windows only are left out.
+`roost` accepts the command lines of `docker run`, `create`, `exec`, `ps`, `logs`, `cp`, `rm`, `inspect`, `stats`, `build`, `images`, `pull` and `push`
+unchanged: everything after the image is the command. The tables show whether each flag works as in Docker, has no effect
+(Roost then prints a note), or is refused. Docker's Windows-only flags are left out.
 
-One thing is different without any flag: what ran on a server when that went down runs again when it is back, whatever its `--restart` says.
+One default differs: containers that were running when their server went down start again when it is back, regardless of `--restart`.
 ";
 
 #[test]
@@ -136,7 +136,7 @@ fn the_page_matches_the_command_line() {
     if std::env::var_os("ROOST_WRITE_DOCS").is_some() {
         fs::write(&file, &text).unwrap();
     }
-    assert!(missing.is_empty(), "{does} of {count} do, missing:\n{}", missing.join("\n"));
-    assert!(does * 10 >= count * 9, "only {does} of {count} do something");
-    assert!(fs::read_to_string(&file).unwrap_or_default() == text, "docs/docker.md is old: see this file's head");
+    assert!(missing.is_empty(), "{does} of {count} flags are supported, missing:\n{}", missing.join("\n"));
+    assert!(does * 10 >= count * 9, "only {does} of {count} flags are supported");
+    assert!(fs::read_to_string(&file).unwrap_or_default() == text, "docs/docker.md is out of date: run this test with ROOST_WRITE_DOCS=1");
 }

@@ -40,12 +40,12 @@ impl FlagSet for RunFlagSet {
         ignored("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
         ignored("cpu-rt-period", true, "containers have no real-time share of the processor"),
         ignored("cpu-rt-runtime", true, "containers have no real-time share of the processor"),
-        ignored("disable-content-trust", false, "images are known by the digests of their content"),
+        ignored("disable-content-trust", false, "images are identified by the digests of their content"),
         ignored("kernel-memory", true, "the kernel counts its own memory with the rest"),
-        ignored("link-local-ip", true, "a container has one address, which everybody in the cluster reaches"),
-        ignored("mac-address", true, "a container's link address follows from its address"),
+        ignored("link-local-ip", true, "a container has one address, which is reachable throughout the cluster"),
+        ignored("mac-address", true, "a container's MAC address is derived from its IP address"),
         rejected("ip6", true, "a container's IPv6 address follows from its IPv4 address, which --ip sets"),
-        rejected("use-api-socket", false, "there is no docker here to speak to: mount /run/roost/api.sock with --volume"),
+        rejected("use-api-socket", false, "there is no docker here to connect to: mount /run/roost/api.sock with --volume"),
     ];
 }
 
@@ -55,7 +55,7 @@ pub struct RmFlagSet;
 
 impl FlagSet for RmFlagSet {
     const ALL: &'static [UnsupportedFlag] =
-        &[rejected("link", false, "a link is a name in the container that has it, and goes with it")];
+        &[rejected("link", false, "a link is only a name inside the linking container, and is removed with that container")];
 }
 
 /// The unsupported flags of `build`.
@@ -65,10 +65,10 @@ pub struct BuildFlagSet;
 impl FlagSet for BuildFlagSet {
     const ALL: &'static [UnsupportedFlag] = &[
         ignored("builder", true, "the cluster is the builder"),
-        ignored("cache-from", true, "every step that the cluster has done is known to it"),
-        ignored("cache-to", true, "every step that the cluster has done is known to it"),
+        ignored("cache-from", true, "the cluster caches every step that it has built"),
+        ignored("cache-to", true, "the cluster caches every step that it has built"),
         ignored("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
-        ignored("compress", false, "the folder is sent as it is read"),
+        ignored("compress", false, "the build context is sent as it is read"),
         ignored("provenance", true, "images have no attestations"),
         ignored("sbom", true, "images have no attestations"),
         ignored("squash", false, "each step is a layer, which other images share"),
@@ -90,7 +90,7 @@ pub struct PullFlagSet;
 
 impl FlagSet for PullFlagSet {
     const ALL: &'static [UnsupportedFlag] =
-        &[ignored("disable-content-trust", false, "images are known by the digests of their content")];
+        &[ignored("disable-content-trust", false, "images are identified by the digests of their content")];
 }
 
 /// Clap arguments that accept the flags in the set `F` as hidden flags, and record which of them the user passed.

@@ -56,7 +56,7 @@ fn open(to: Option<&Path>) -> Result<(Destination, File)> {
     let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
         let out = io::stdout();
         if out.is_terminal() {
-            return Err(Error::usage("a tar archive is nothing for a terminal").hint("name a file: -o FILE"));
+            return Err(Error::usage("cannot write a tar archive to a terminal").hint("name a file: -o FILE"));
         }
         let own = std::os::fd::AsFd::as_fd(&out).try_clone_to_owned();
         return own
@@ -64,7 +64,7 @@ fn open(to: Option<&Path>) -> Result<(Destination, File)> {
             .map_err(|error| write_error(Path::new("standard output"), &error));
     };
     match fs::metadata(path) {
-        Ok(there) if there.is_dir() => Err(Error::usage(format!("{} is a folder: name a file in it", path.display()))),
+        Ok(there) if there.is_dir() => Err(Error::usage(format!("{} is a directory: name a file in it", path.display()))),
         // Write directly to a device or a named pipe, instead of replacing it.
         Ok(there) if !there.is_file() => File::options()
             .write(true)
@@ -86,7 +86,7 @@ fn open(to: Option<&Path>) -> Result<(Destination, File)> {
 
 fn write_error(path: &Path, error: &io::Error) -> Error {
     match error.kind() {
-        ErrorKind::NotFound => Error::not_found(format!("the folder of {} does not exist", path.display())),
+        ErrorKind::NotFound => Error::not_found(format!("the directory of {} does not exist", path.display())),
         _ => Error::failed(format!("cannot write {}: {error}", path.display())),
     }
 }

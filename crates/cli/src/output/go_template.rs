@@ -106,7 +106,7 @@ fn json_line<T: Serialize>(object: &T) -> Result<String> {
 fn template_error(error: &TemplateError) -> Error {
     match error {
         TemplateError::MissingKey { key } => {
-            Error::usage(format!("the template asks for {key}, which is not there")).hint("see all there is with: --format json")
+            Error::usage(format!("the template asks for {key}, which is not there")).hint("list the available fields with: --format json")
         }
         error => Error::usage(format!("the template cannot be used: {error}")).hint("write it as in '{{.Name}}'"),
     }
@@ -150,13 +150,13 @@ fn index_function(args: &[Value]) -> std::result::Result<Value, TemplateError> {
         (Value::List(all), Some(at)) => usize::try_from(at)
             .ok()
             .and_then(|at| all.get(at).cloned())
-            .ok_or_else(|| TemplateError::Exec(format!("a list of {} has nothing at {at}", all.len()))),
+            .ok_or_else(|| TemplateError::Exec(format!("a list of length {} has no index {at}", all.len()))),
         (Value::Map(all), _) => {
             let key = key.to_string();
             let found = all.iter().find(|(name, _)| name.to_string() == key);
             Ok(found.map_or_else(|| Value::String("".into()), |(_, value)| value.clone()))
         }
-        _ => Err(TemplateError::Exec(format!("nothing is at {key}, for there is no list"))),
+        _ => Err(TemplateError::Exec(format!("cannot look up {key}: the value is not a list or a map"))),
     };
     let Some((whole, keys)) = args.split_first() else { return Ok(Value::Nil) };
     keys.iter().try_fold(whole.clone(), step)

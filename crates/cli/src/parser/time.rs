@@ -17,7 +17,7 @@ impl FromStr for TimeArg {
     fn from_str(text: &str) -> Result<Self> {
         let now = base::env::now_millis();
         if let Some(seconds) = text.parse::<f64>().ok().filter(|seconds| (MIN_UNIX_SECONDS..1e11).contains(seconds)) {
-            #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is looked at above")]
+            #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked above")]
             return Ok(Self(Timestamp((seconds * 1000.0) as u64)));
         }
         if let Ok(Span(ago)) = text.parse() {
@@ -27,7 +27,7 @@ impl FromStr for TimeArg {
         let at = text.parse::<jiff::Timestamp>().or_else(|_| here()).ok();
         let at = at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
         at.map(|at| Self(Timestamp(at))).ok_or_else(|| {
-            Error::usage(format!("{text:?} is no time: write how long ago, as in 10m, or when, as in 2026-01-31T08:00:00Z"))
+            Error::usage(format!("{text:?} is not a time: write how long ago, as in 10m, or when, as in 2026-01-31T08:00:00Z"))
         })
     }
 }

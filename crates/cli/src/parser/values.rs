@@ -91,7 +91,7 @@ impl FromStr for PortsArg {
         let host = if host.is_empty() { None } else { Some(parse_range(host, text)?) };
         if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
             let (here, there) = (host.len(), container.len());
-            return Err(Error::usage(format!("{text:?} leads {here} ports to {there}: give as many on both sides")));
+            return Err(Error::usage(format!("{text:?} maps {here} ports to {there}: give as many on both sides")));
         }
         let (host, count) = (host.map_or(AUTO_PORT, |host| *host.start()), container.end() - container.start() + 1);
         Ok(Self(PublishedPort { host, container: *container.start(), count, protocol, address }))
@@ -177,7 +177,7 @@ impl FromStr for MountArg {
             [target] if target.starts_with('/') => Ok(Self(MountKind::Anonymous((*target).to_owned()))),
             [source, target] => build_mount(text, source, target, Mount::default()),
             [source, target, options] => build_mount(text, source, target, mount_options(text, options)?),
-            _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, and :ro behind it")),
+            _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, optionally followed by :ro")),
         }
     }
 }
@@ -247,7 +247,7 @@ impl MountArg {
                 "tmpfs-mode" => memory.push(format!("mode={value}")),
                 "bind-propagation" | "consistency" | "relabel" | "volume-driver" | "bind-nonrecursive" => {}
                 _ => {
-                    return Err(not_a_mount(text, &format!("{key} is not a part of one: use type, source, target and readonly")));
+                    return Err(not_a_mount(text, &format!("{key} is not a mount option: use type, source, target and readonly")));
                 }
             }
         }

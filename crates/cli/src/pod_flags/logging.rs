@@ -35,7 +35,7 @@ impl FromStr for DriverArg {
             "journald" => Ok(Self::Journald),
             "none" => Ok(Self::Off),
             _ => Err(Error::usage(format!(
-                "logs are not sent to {text:?}: use json-file, local, journald or none, and hand on what roost logs -f says"
+                "logs are not sent to {text:?}: use json-file, local, journald or none, and forward the output of roost logs -f <name>"
             ))),
         }
     }
@@ -84,7 +84,7 @@ impl LoggingArgs {
                 OptionArg::Tag(tag) if journald => logging.tag = Some(tag.clone()),
                 OptionArg::Tag(_) => message::note("--log-opt tag has no effect without --log-driver journald"),
                 OptionArg::Ignored(key) => {
-                    message::note(&format!("--log-opt {key} has no effect: lines are kept as they are said, with their time"));
+                    message::note(&format!("--log-opt {key} has no effect: lines are stored unchanged, with their timestamp"));
                 }
             }
         }

@@ -77,7 +77,7 @@ impl FromStr for NetworkArg {
         }
         let (mut name, mut address, mut aliases) = (text, None, Vec::new());
         for (key, value) in text.split(',').filter_map(|pair| pair.split_once('=')) {
-            let wrong = || Error::usage(format!("{key}={value} says nothing of a network: use name, ip and alias"));
+            let wrong = || Error::usage(format!("{key}={value} is not a valid network option: use name, ip and alias"));
             match key {
                 "name" => name = value,
                 "ip" => address = Some(value.parse().map_err(|_| wrong())?),
@@ -116,7 +116,7 @@ impl NetworkingArgs {
             ([], named) if !named.is_empty() => Ok((NetworkMode::Attached, named)),
             ([], named) => Ok((NetworkMode::Cluster, named)),
             ([one], named) if named.is_empty() || *one == NetworkMode::Cluster => Ok((*one, named)),
-            _ => Err(Error::usage("--network none and host leave no room for another: name one of them")),
+            _ => Err(Error::usage("--network none and host cannot be combined with another network: name only one")),
         }
     }
 

@@ -103,7 +103,7 @@ impl<'a> FileFields<'a> {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let number = |radix| {
             u32::from_str_radix(value, radix)
-                .map_err(|_| Error::usage(format!("{pair:?} is no number: as in uid=1000 or mode=0440")))
+                .map_err(|_| Error::usage(format!("{pair:?} is not a number: write it as in uid=1000 or mode=0440")))
         };
         match key {
             "source" | "src" => self.name = value,
@@ -111,7 +111,7 @@ impl<'a> FileFields<'a> {
             "mode" => self.mode = number(8)?,
             "uid" => self.uid = number(10)?,
             "gid" => self.gid = number(10)?,
-            _ => return Err(Error::usage(format!("{key:?} says nothing here: use source, target, mode, uid and gid"))),
+            _ => return Err(Error::usage(format!("{key:?} is not a known key: use source, target, mode, uid and gid"))),
         }
         Ok(())
     }
@@ -130,7 +130,7 @@ impl FromStr for OnChangeArg {
             (None, _) if text == "restart" => Ok(Self(OnChange::Restart)),
             (Some(("signal", name)), _) if base::signals::number(name).is_some() => Ok(Self(OnChange::Signal(name.to_owned()))),
             (_, Some(words)) => Ok(Self(OnChange::Exec(words))),
-            _ => Err(Error::usage(format!("{text:?} cannot be told: use signal:HUP, exec:nginx -s reload, or restart"))),
+            _ => Err(Error::usage(format!("{text:?} is not an action for --on-change: use signal:HUP, exec:nginx -s reload, or restart"))),
         }
     }
 }

@@ -72,7 +72,7 @@ const MAX_GPUS: u32 = 64;
 impl FromStr for GpusArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        let wrong = || Error::usage(format!("{text:?} are no graphics cards: write all, a number, or device=0"));
+        let wrong = || Error::usage(format!("{text:?} is not a selection of graphics cards: write all, a number, or device=0"));
         let count = |word: &str| -> Result<Vec<String>> {
             if matches!(word, "all" | "-1") {
                 return Ok(vec!["all".to_owned()]);
@@ -142,9 +142,9 @@ impl FromStr for SecurityArg {
             ("systempaths", "unconfined") => Ok(Self::Unmasked),
             ("seccomp", "builtin") | ("apparmor", "unconfined" | "docker-default") | ("label", _) => Ok(Self::Ignored),
             ("seccomp", _) => Err(Error::usage(
-                "system call filters of your own are not taken: leave it out for Roost's, or use seccomp=unconfined for none",
+                "custom system call filters are not supported: leave it out for Roost's, or use seccomp=unconfined for none",
             )),
-            ("apparmor", _) => Err(Error::usage("AppArmor profiles of your own are not taken: leave the option out")),
+            ("apparmor", _) => Err(Error::usage("custom AppArmor profiles are not supported: leave the option out")),
             _ => Err(Error::usage(format!(
                 "{text:?} is not a security option: use no-new-privileges, seccomp=unconfined or systempaths=unconfined"
             ))),

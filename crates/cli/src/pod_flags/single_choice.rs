@@ -23,7 +23,7 @@ fn parse_volume_driver(text: &str) -> Result<(), String> {
 
 fn parse_runtime(text: &str) -> Result<(), String> {
     let other =
-        || format!("there is no runtime {text:?}, for Roost is the runtime: leave it out, and name devices with --device");
+        || format!("there is no runtime {text:?}, because Roost is the runtime: leave it out, and name devices with --device");
     if matches!(text, "runc" | "io.containerd.runc.v2") { Ok(()) } else { Err(other()) }
 }
 

@@ -19,7 +19,7 @@ impl FromStr for AfterArg {
             "started" => Condition::Started,
             "healthy" => Condition::Healthy,
             "completed" => Condition::Completed,
-            _ => return Err(Error::usage(format!("{is:?} is not how far something can be: use started, healthy or completed"))),
+            _ => return Err(Error::usage(format!("{is:?} is not a state to wait for: use started, healthy or completed"))),
         };
         Ok(Self(StartDependency { name: Name::parse("container", name)?, is }))
     }

@@ -124,7 +124,7 @@ pub async fn attach_until_exit(
             code: session::report_outcome(&outcome, name.as_str()),
         }),
         Err(error) if console.interactive || console.tty => {
-            Err(error.hint(format!("if {name} still runs, back to it: roost attach {name}")))
+            Err(error.hint(format!("if {name} still runs, reattach to it: roost attach {name}")))
         }
         // The output stream broke. The exit code can still be read from the container's state, unless the container is removed on
         // exit.

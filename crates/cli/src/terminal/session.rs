@@ -110,7 +110,7 @@ impl Session {
 }
 
 fn connection_lost_error() -> Error {
-    Error::unreachable("the connection to the container's server broke off")
+    Error::unreachable("the connection to the container's server was lost")
 }
 
 fn decode_error(bytes: &[u8]) -> Error {
@@ -266,12 +266,12 @@ pub fn report_outcome(outcome: &Outcome, name: &str) -> u8 {
             u8::try_from(code & 0xff).unwrap_or(1)
         }
         Outcome::Detached => {
-            message::note(&format!("detached from {name}, which runs on; back to it: roost attach {name}"));
+            message::note(&format!("detached from {name}, which keeps running; to reattach: roost attach {name}"));
             0
         }
         Outcome::Interrupted(SIGPIPE) => 128 + PIPE,
         Outcome::Interrupted(signal) => {
-            message::note(&format!("no longer watching {name}, which runs on; back to it: roost attach {name}"));
+            message::note(&format!("no longer watching {name}, which keeps running; to reattach: roost attach {name}"));
             u8::try_from(128 + signal).unwrap_or(1)
         }
     }

@@ -20,7 +20,7 @@ pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> 
     validate::check(spec.offers.validate().collect())?;
     if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
         return Err(Error::usage(
-            "what is always started again never ends, and is never removed: leave out --rm or --restart always",
+            "a container that always restarts is never removed: leave out --rm or --restart always",
         ));
     }
     check_name_available(state, &spec.name)?;
@@ -121,7 +121,7 @@ pub fn check_name_available(state: &ClusterState, name: &Name) -> Result<()> {
     let lone = state.containers.iter().map(|(other, spec)| (other, &spec.template));
     let all = lone.chain(state.jobs.iter().map(|(other, spec)| (other, &spec.template)));
     match all.into_iter().find(|(_, template)| template.naming.aliases.contains(name)) {
-        Some((other, _)) => Err(Error::conflict(format!("{name} leads to {other}, whose alias it is: choose another name"))),
+        Some((other, _)) => Err(Error::conflict(format!("{name} is an alias of {other}: choose another name"))),
         None => Ok(()),
     }
 }
@@ -169,11 +169,11 @@ fn check_host_names(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
     let domain = state.cluster.as_ref().map_or("", |cluster| cluster.domain.as_str());
     validate::check(validate::hosts(&spec.hosts, domain))?;
     if !spec.hosts.is_empty() && spec.template.network == NetworkMode::None {
-        return Err(Error::usage(format!("{} cannot lead to a container without a network", spec.hosts[0])));
+        return Err(Error::usage(format!("{} cannot point to a container without a network", spec.hosts[0])));
     }
     let others = || state.containers.values().filter(|other| other.name != spec.name);
     match spec.hosts.iter().find_map(|host| Some((host, others().find(|other| other.hosts.contains(host))?))) {
-        Some((host, other)) => Err(Error::conflict(format!("host name {host} leads to container {} already", other.name))),
+        Some((host, other)) => Err(Error::conflict(format!("host name {host} points to container {} already", other.name))),
         None => Ok(()),
     }
 }

@@ -33,8 +33,8 @@ impl Request {
     fn admit(&self, state: &ClusterState, owner: Owner<'_>, template: &PodTemplate) -> Result<Arc<PodTemplate>> {
         let (network, name) = (&self.attachment.network, owner.name());
         if network.as_str() == DEFAULT {
-            return Err(Error::usage(format!("{name} is in network {DEFAULT} from its start, or never"))
-                .hint("make it anew, with --network"));
+            return Err(Error::usage(format!("{name} can join or leave network {DEFAULT} only when it is created"))
+                .hint("recreate it with --network"));
         }
         let joined = template.attachments.iter().find(|other| other.network == *network);
         match joined {

@@ -42,7 +42,7 @@ impl Request {
         let fresh = self.applied_to(template);
         if fresh.publish == template.publish {
             return match self.remove {
-                true => Err(Error::not_found(format!("{} does not lead to {owner}", self.port.host_ports().describe()))),
+                true => Err(Error::not_found(format!("{} is not published for {owner}", self.port.host_ports().describe()))),
                 false => Ok(Arc::new(fresh)),
             };
         }

@@ -141,7 +141,7 @@ fn host_names_are_unique_and_outside_the_cluster_domain() {
     let spec = container::create(&state, with("blog", "blog.example"), NOW).unwrap();
     state.containers.insert(name("blog"), Arc::new(spec));
     let refuse = |spec| expect_error(container::create(&state, spec, NOW));
-    let taken = "host name blog.example leads to container blog already";
+    let taken = "host name blog.example points to container blog already";
     assert_eq!(refuse(with("other", "blog.example")), (Kind::Conflict, taken.into()));
     assert_eq!(refuse(with("other", "Blog.example")).0, Kind::Usage);
     let domain = state.cluster.as_ref().map(|cluster| cluster.domain.clone()).unwrap();
@@ -291,13 +291,13 @@ fn upgrades_after_a_rollback_start_from_the_effective_revision() {
     let plan = JobPlan { rollout: Some(rollout), ..JobPlan::default() };
     state.job_plans.insert(spec.name.clone(), Arc::new(plan));
     let next = job::upgrade(&state, &spec, &with("C"), NOW).unwrap();
-    assert_eq!((next.revision, keys(&next).as_str()), (4, "BC"), "what failed is no part of it");
+    assert_eq!((next.revision, keys(&next).as_str()), (4, "BC"), "the failed upgrade is not included");
     // With revision 4 in effect, a rollback returns to revision 2 and skips the failed revision 3.
     state.job_plans.clear();
     let back = UpgradeRequest { rollback: Some(0), ..UpgradeRequest::default() };
     assert_eq!(keys(&job::upgrade(&state, &next, &back, NOW).unwrap()), "B");
     let named = UpgradeRequest { rollback: Some(3), ..UpgradeRequest::default() };
-    assert_eq!(keys(&job::upgrade(&state, &next, &named, NOW).unwrap()), "BX", "who names it gets it");
+    assert_eq!(keys(&job::upgrade(&state, &next, &named, NOW).unwrap()), "BX", "a failed revision can be requested by number");
 }
 
 #[test]
@@ -341,13 +341,13 @@ fn port_changes_create_no_revision_and_survive_a_rollback() {
     let change = |spec: &JobSpec, port, remove| published_ports::job(&state, spec, Request { port, remove });
     let open = change(&spec, port(8080, 80), false).unwrap();
     assert_eq!((open.revision, open.template.publish.as_slice()), (spec.revision, &[port(8080, 80)][..]));
-    assert_eq!(change(&open, port(8080, 80), false).unwrap(), open, "twice is once");
+    assert_eq!(change(&open, port(8080, 80), false).unwrap(), open, "publishing is idempotent");
     let back = job::upgrade(&state, &open, &UpgradeRequest { rollback: Some(0), ..Default::default() }, NOW).unwrap();
     assert_eq!(back.template.publish, [port(8080, 80)]);
     assert_eq!(change(&open, port(8080, 0), true).unwrap(), spec, "closed again, nothing is left of it");
-    assert_eq!(expect_error(change(&spec, port(8080, 80), true)), (Kind::NotFound, "port 8080 does not lead to web".to_owned()));
+    assert_eq!(expect_error(change(&spec, port(8080, 80), true)), (Kind::NotFound, "port 8080 is not published for web".to_owned()));
     assert_eq!(expect_error(change(&spec, port(7443, 80), false)).0, Kind::Conflict);
-    assert!(change(&open, port(8080, 81), false).is_err(), "one port leads to one place");
+    assert!(change(&open, port(8080, 81), false).is_err(), "a host port has only one target");
 }
 
 #[test]

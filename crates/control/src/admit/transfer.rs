@@ -173,7 +173,7 @@ fn check_movable(state: &ClusterState, Transfer { view, source, .. }: &Transfer)
     let app = state.apps.values().find(|app| app.parts.iter().any(|part| part.container == *container));
     let follower = plan::dependants(state, container).first().map(ToString::to_string);
     match follower.or(app.map(|app| format!("app {}", app.name))).filter(|_| name != container) {
-        Some(other) => Err(Error::conflict(format!("{other} knows {container} by that name: move it without a new name"))),
+        Some(other) => Err(Error::conflict(format!("{other} refers to {container} by that name: move it without a new name"))),
         None if name != container => super::references::check_renamable(state, container),
         None => Ok(()),
     }

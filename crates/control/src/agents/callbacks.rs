@@ -128,7 +128,7 @@ mod tests {
         assert_eq!((fresh.next().await, stale.next().await), (Some(1), None));
         assert!(calls.take_pending(&"s3".parse().unwrap(), 1).is_none(), "another server answered");
         assert!(calls.take_pending(&server, 1).is_some());
-        assert!(!calls.is_machine_up(&server).await, "silence is no answer");
+        assert!(!calls.is_machine_up(&server).await, "a silent listener does not show that the machine is up");
         drop(fresh);
         assert!(calls.is_machine_up(&server).await);
     }

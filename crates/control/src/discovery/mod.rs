@@ -75,7 +75,7 @@ impl Discovery {
 
     async fn send_request(&self, request: Request) -> Result<Vec<Outcome>> {
         let (reply, answer) = oneshot::channel();
-        let ending = || Error::unreachable("the manager is ending");
+        let ending = || Error::unreachable("the manager is shutting down");
         self.requests.send(PendingRequest { request, reply }).await.map_err(|_| ending())?;
         answer.await.map_err(|_| ending())?
     }

@@ -93,7 +93,7 @@ impl Events {
                 }
                 // The events that are still in memory are written on a later attempt.
                 Err(error) => {
-                    tracing::warn!(%error, "events cannot be written down");
+                    tracing::warn!(%error, "cannot write events to the event log");
                     tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }
             }

@@ -140,7 +140,7 @@ async fn hello(
         // The server's facts will be stored on a later hello. Until then its reports are accepted and it receives assignments as
         // usual.
         Err(error) => {
-            tracing::warn!(server = %spec.name, %error, "what a server has is not written down");
+            tracing::warn!(server = %spec.name, %error, "cannot store a server's facts");
             Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }))
         }
     }

@@ -26,15 +26,15 @@ use wire::server::{ApiError, Body};
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
-    get(STATUS, "backup_status", "What each backup is doing, and how it has gone").answers::<Vec<BackupView>>(),
+    get(STATUS, "backup_status", "Show each backup's current activity and latest outcomes").answers::<Vec<BackupView>>(),
     get("/v1/backups/{name}/points", "list_restore_points", "Read a backup's restore points").answers::<Vec<Point>>(),
-    post("/v1/backups/{name}/run", "run_backup", "Begin a run").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/backups/{name}/prove", "prove_backup", "Begin a proof").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/backups/{name}/cancel", "cancel_backup", "Interrupt a backup's work").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/backups/{name}/run", "run_backup", "Start a backup run").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/backups/{name}/prove", "prove_backup", "Start a test restore of the newest restore point").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/backups/{name}/cancel", "cancel_backup", "Cancel a backup's running operation").query::<DryRun>().answers::<ChangeSummary>(),
     post("/v1/backups/{name}/release", "release_backup", "Let a backup's held restore points expire")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
-    post("/v1/backups/{name}/restore", "restore_backup", "Begin a restore")
+    post("/v1/backups/{name}/restore", "restore_backup", "Start a restore")
         .query::<DryRun>()
         .takes::<BackupRestore>()
         .answers::<ChangeSummary>(),

@@ -34,7 +34,7 @@ async fn accept_callback(
 ) -> Result<Response, ApiError> {
     let state = control.cache.current().state;
     let caller = control.agents.calls.take_pending(&calling_server(&state, &who)?.name, call);
-    let caller = caller.ok_or_else(|| Error::not_found(format!("nobody waits for call {call}")))?;
+    let caller = caller.ok_or_else(|| Error::not_found(format!("call {call} is not pending")))?;
     let (response, stream) = upgrade(parts);
     control.scope.job(async move {
         if let Ok(stream) = stream.await {

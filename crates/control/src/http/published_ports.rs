@@ -97,7 +97,7 @@ fn apply_to_managed(cached: &CachedState, record: &Record, target: &Target, requ
         .ok_or_else(|| Error::usage(format!("{target} has no ports of its own: all ports of its holder answer at it")))?;
     request.apply(ports);
     if request.remove && fresh == *record {
-        return Err(Error::not_found(format!("{} does not lead to {target}", request.port.host_ports().describe())));
+        return Err(Error::not_found(format!("{} is not published for {target}", request.port.host_ports().describe())));
     }
     Ok(fresh)
 }

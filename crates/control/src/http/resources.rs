@@ -45,7 +45,7 @@ macro_rules! describe {
         pub const OPERATIONS: &[Operation] = &[$(
             get(concat!("/v1/", $many), concat!("list_", $many), concat!("List ", $many)).listed::<RecordView>(),
             get(concat!("/v1/", $many, "/{name}"), concat!("show_", stringify!($word)), concat!("Show a ", stringify!($word))).watched::<RecordView>(),
-            put(concat!("/v1/", $many, "/{name}"), concat!("put_", stringify!($word)), concat!("Make or change a ", stringify!($word), ": ", $about))
+            put(concat!("/v1/", $many, "/{name}"), concat!("put_", stringify!($word)), concat!("Create or update a ", stringify!($word), ": ", $about))
                 .query::<PutResourceQuery>().takes::<api::resource::$noun>().answers::<ChangeSummary>(),
             delete(concat!("/v1/", $many, "/{name}"), concat!("delete_", stringify!($word)), concat!("Delete a ", stringify!($word)))
                 .query::<DeleteResourceQuery>().answers::<ChangeSummary>(),

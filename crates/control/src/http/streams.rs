@@ -65,7 +65,7 @@ fn check_running(state: &ClusterState, target: &str) -> api::Result<()> {
             Err(Error::conflict(format!("container {target} is stopped")).hint(format!("start it: roost start {target}")))
         }
         Some(Power::Frozen) => {
-            Err(Error::conflict(format!("container {target} is frozen")).hint(format!("let it go on: roost unfreeze {target}")))
+            Err(Error::conflict(format!("container {target} is frozen")).hint(format!("unfreeze it: roost unfreeze {target}")))
         }
         _ => Ok(()),
     }

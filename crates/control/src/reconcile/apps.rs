@@ -26,21 +26,21 @@ const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// Starts the reconcilers.
 pub fn start(control: &Control) {
     let own = control.clone();
-    control.scope.component("apps that are made", async move {
+    control.scope.component("app installations", async move {
         let mut worlds = own.cache.subscribe();
         loop {
             worlds.borrow_and_update();
             install::supervise_all(&own);
-            worlds.changed().await.map_err(|_| "the world has ended".to_owned())?;
+            worlds.changed().await.map_err(|_| "the state cache was closed".to_owned())?;
         }
     });
     let control = control.clone();
-    control.scope.clone().component("places of apps", async move {
+    control.scope.clone().component("app servers", async move {
         let mut worlds = control.cache.subscribe();
         loop {
             let due = is_due(&worlds.borrow_and_update().state);
             if due && record_servers(&control).await == Outcome::Failed {
-                tracing::warn!("places of apps are not written down yet");
+                tracing::warn!("cannot record the servers of apps yet");
             }
             tokio::time::sleep(MIN_INTERVAL).await;
             let _ = tokio::time::timeout(PERIOD, worlds.changed()).await;

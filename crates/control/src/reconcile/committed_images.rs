@@ -31,7 +31,7 @@ async fn delete_unused(control: &Control, unused_since: &UnusedSince) -> Outcome
     let mut outcome = Outcome::Done;
     for name in due {
         if let Err(error) = remove(control, &name).await {
-            tracing::warn!(%name, %error, "image that nobody needs not removed");
+            tracing::warn!(%name, %error, "cannot remove an unused image");
             outcome = Outcome::Failed;
         }
     }

@@ -63,7 +63,7 @@ fn backing_off(failed: &FailedCopies, now: Instant) -> BTreeSet<(String, Name)> 
 
 /// Asks a server to fetch an image, and waits until the server reports it.
 pub async fn copy_image(control: &Control, state: &ClusterState, copy: &ImageCopy) -> Result<()> {
-    let silent = |_| api::Error::unreachable(format!("server {} says nothing any more", copy.server));
+    let silent = |_| api::Error::unreachable(format!("server {} has stopped sending progress", copy.server));
     let agent = proxy::agent(control, state, &copy.server)?;
     let path = format!("{}/{}/fetch", path::IMAGES, path::segment(&copy.digest));
     let mut lines = timeout(PROGRESS_TIMEOUT, agent.lines(Method::POST, &path, None, &[])).await.map_err(silent)??;

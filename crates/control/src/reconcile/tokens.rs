@@ -18,11 +18,11 @@ const PRECISION: Span = Span::seconds(3600);
 /// Starts two reconcilers, so that a slow disk delays no revocation.
 pub fn start(control: &Control) {
     let own = control.clone();
-    control.scope.component("ends of tokens", async move {
+    control.scope.component("token expiry", async move {
         run(&own.wake_planner, PERIOD, || std::future::ready(close_invalid(&own))).await
     });
     let own = control.clone();
-    control.scope.component("uses of tokens", async move { run(&own.wake_planner, PERIOD, || store_last_uses(&own)).await });
+    control.scope.component("token usage", async move { run(&own.wake_planner, PERIOD, || store_last_uses(&own)).await });
 }
 
 fn close_invalid(control: &Control) -> Outcome {

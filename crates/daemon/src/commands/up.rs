@@ -130,7 +130,7 @@ fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterS
     // Skip the first subnet, so that server 1 gets x.y.1.0/24 and server numbers match subnet numbers.
     let subnets = range.subnets(request.prefix).map_err(|error| Error::usage(error.to_string()))?;
     let subnet =
-        subnets.clone().nth(1).or_else(|| subnets.clone().next()).ok_or_else(|| Error::usage("the range has no room"))?;
+        subnets.clone().nth(1).or_else(|| subnets.clone().next()).ok_or_else(|| Error::usage("the range has no free subnet"))?;
     let now = Timestamp(base::env::now_millis());
     let cluster = ClusterSpec {
         name: request.cluster.clone(),

@@ -167,7 +167,7 @@ pub fn run() -> Result<()> {
     let builder = builder(&images, Arc::clone(&network) as Arc<dyn BuildNetworkDriver>, outer)?;
     debug_assert!(runtimes.iter().any(|runtime| runtime.info().kind == ContainerKind::App));
     let run_dir = Path::new(path::RUN_DIR);
-    agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("no place in memory for secrets: {error}")))?;
+    agent::mount_projected_tmpfs(run_dir).map_err(|error| Error::failed(format!("cannot mount a tmpfs for secrets: {error}")))?;
     let options = agent::Options {
         server: config.name.clone(),
         // Reach a local manager over loopback, which works whatever happens to the network.

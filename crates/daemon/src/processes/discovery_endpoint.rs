@@ -79,7 +79,7 @@ impl Flags {
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<()> {
-        let wrong = || Error::usage(format!("{value:?} does not fit {name}"));
+        let wrong = || Error::usage(format!("{value:?} is not a valid value for {name}"));
         let options = &mut self.options;
         match name {
             "--address" => options.address = value.parse().map_err(|_| wrong())?,
@@ -100,7 +100,7 @@ impl Flags {
             "--consul-client" => self.access()?.client = Some(value.into()),
             "--consul-name" => self.access()?.server_name = Some(value.into()),
             "--resolvers" => options.resolvers = Upstreams::Fixed(parse_list::<SocketAddr>(value).ok_or_else(wrong)?),
-            _ => return Err(Error::usage(format!("endpoint-serve knows no {name}"))),
+            _ => return Err(Error::usage(format!("endpoint-serve has no option {name}"))),
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ fn write_line(to: &mut impl Write, line: &[u8], dropped: &AtomicU64) {
     let mut said = Ok(());
     if before > 0 {
         // Start with a newline, because part of the last failed line may have been written.
-        said = writeln!(to, "\n{before} lines are missing here: the disk took nothing");
+        said = writeln!(to, "\n{before} lines are missing here: the log could not be written");
     }
     if said.and_then(|()| to.write_all(line)).is_err() {
         dropped.fetch_add(before + 1, Ordering::Relaxed);
@@ -66,6 +66,6 @@ mod tests {
         assert_eq!(missing.load(Ordering::Relaxed), 2);
         disk.1 = 1000;
         write_line(&mut disk, b"five\n", &missing);
-        assert_eq!(String::from_utf8(disk.0).unwrap(), "one\ntwo\n\n2 lines are missing here: the disk took nothing\nfive\n");
+        assert_eq!(String::from_utf8(disk.0).unwrap(), "one\ntwo\n\n2 lines are missing here: the log could not be written\nfive\n");
     }
 }

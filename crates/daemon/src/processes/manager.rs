@@ -47,7 +47,7 @@ async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String
     while Identity::load(&config::identity_path()).is_ok_and(|identity| identity.certificate == own) {
         tokio::time::sleep(CERTIFICATE_POLL_INTERVAL).await;
     }
-    Err("this server has a new certificate, and the manager begins anew with it".to_owned())
+    Err("this server has a new certificate, and the manager restarts to use it".to_owned())
 }
 
 /// Loads the key ring for secrets. If the manager has no keys of its own, it imports the agent's copy.

@@ -77,13 +77,13 @@ fn report(world: &mut World, status: Status) {
 #[test]
 fn an_instance_is_healthy_while_its_ttl_check_is_reported_in_time() {
     let mut world = world();
-    assert_eq!(world.healthy_count("web"), 0, "nobody has reported yet");
+    assert_eq!(world.healthy_count("web"), 0, "the check has no report yet");
     report(&mut world, Status::Passing);
     assert_eq!((world.healthy_count("web"), world.healthy_count("WEB")), (1, 1));
     let seen = world.state.group("web").unwrap().modified();
     world.advance_clock(900);
     report(&mut world, Status::Passing);
-    assert_eq!(world.state.group("web").unwrap().modified(), seen, "that all is as it was is no news");
+    assert_eq!(world.state.group("web").unwrap().modified(), seen, "an unchanged report must not raise the index");
     world.advance_clock(999);
     assert_eq!(world.healthy_count("web"), 1);
     world.advance_clock(1);
@@ -94,7 +94,7 @@ fn an_instance_is_healthy_while_its_ttl_check_is_reported_in_time() {
     let lasting = Check { status: Status::Passing, ..check("c1", "w1", 0) };
     world.submit(Command::Register(Registration { checks: vec![lasting], ..Registration::default() })).unwrap();
     world.advance_clock(5000);
-    assert_eq!(world.healthy_count("web"), 1, "nobody has to report any more");
+    assert_eq!(world.healthy_count("web"), 1, "the check no longer has a TTL");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_service_that_stays_critical_is_deregistered() {
     world.advance_clock(4000);
     report_status(&mut world, Status::Passing);
     world.advance_clock(4000);
-    assert!(world.state.group("web").is_some(), "it got better in time");
+    assert!(world.state.group("web").is_some(), "the check recovered in time");
     report_status(&mut world, Status::Critical);
     world.advance_clock(3000);
     report_status(&mut world, Status::Critical);
@@ -189,11 +189,11 @@ fn a_lock_is_exclusive_and_has_a_lock_delay_after_its_session_expires() {
     world.advance_clock(19_000);
     assert!(!world.key(Verb::Lock, "k", by("b")), "it was renewed");
     world.advance_clock(1000);
-    assert!(!world.key(Verb::Lock, "k", by("b")), "it rests");
+    assert!(!world.key(Verb::Lock, "k", by("b")), "the lock delay applies");
     world.advance_clock(1000);
     assert!(world.key(Verb::Lock, "k", by("b")));
     assert_eq!(world.state.pairs.get("k").unwrap().locks, 2);
-    assert!(world.key(Verb::Unlock, "k", by("b")) && world.key(Verb::Lock, "k", by("b")), "who lets go is not waited for");
+    assert!(world.key(Verb::Unlock, "k", by("b")) && world.key(Verb::Lock, "k", by("b")), "an explicit unlock has no lock delay");
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl Replica {
                     backoff.reset();
                 }
                 if let Err(error) = whole {
-                    tracing::debug!(%error, "the manager is away");
+                    tracing::debug!(%error, "the manager is unreachable");
                     break;
                 }
             }

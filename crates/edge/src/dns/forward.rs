@@ -293,7 +293,7 @@ async fn query_udp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>>
             return Ok(buffer[..length].to_vec());
         }
     }
-    Err(io::Error::other("too many datagrams that are no answers"))
+    Err(io::Error::other("too many datagrams that do not match the query"))
 }
 
 async fn query_tcp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
@@ -302,7 +302,7 @@ async fn query_tcp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>>
     write_message(&mut stream, &asked).await?;
     let answer = read_message(&mut stream).await?;
     if !is_response_to(&asked, &answer) {
-        return Err(io::Error::other("not an answer to what was asked"));
+        return Err(io::Error::other("the response does not match the query"));
     }
     Ok(answer)
 }

@@ -60,7 +60,7 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The configured domain is not a valid DNS name.
-    #[error("{domain:?} is not a domain to end names in: {source}")]
+    #[error("{domain:?} is not a valid DNS domain: {source}")]
     Domain {
         /// The domain as it was configured.
         domain: String,

@@ -43,7 +43,7 @@ pub fn write_archive(root: &File, ids: Option<IdRange>, out: impl Write) -> Resu
     let ids = ids.map(|range| IdMap { first: range.first, count: range.count });
     let mut walk = Walk { out: Archive::new(out), ids, links: HashMap::new(), skipped: 0 };
     walk.add_directory_contents(root.as_fd(), b"", 0)?;
-    walk.out.finish().map_err(|source| Error::Io { what: "handing on what was read".to_owned(), source })?;
+    walk.out.finish().map_err(|source| Error::Io { what: "finishing the layer archive".to_owned(), source })?;
     Ok(walk.skipped)
 }
 
@@ -123,7 +123,7 @@ impl<W: Write> Walk<W> {
     }
 
     fn add_header(&mut self, location: &Location<'_>, kind: EntryType, meta: &Meta) -> Result<()> {
-        self.out.write_entry(kind, meta).map_err(location.io_error("hand on"))
+        self.out.write_entry(kind, meta).map_err(location.io_error("archive"))
     }
 
     /// Writes a whiteout entry, which hides the file in lower layers.

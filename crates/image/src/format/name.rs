@@ -26,7 +26,7 @@ pub fn role(name: &[u8]) -> Result<Role<'_>, String> {
         Some(_) if name == OPAQUE => Ok(Role::Opaque),
         Some(_) if name.starts_with(RESERVED) => Ok(Role::Bookkeeping),
         Some(b"" | b"." | b"..") => {
-            Err(sanitise_message(format!("entry {} hides nothing that can be named", name.escape_ascii())))
+            Err(sanitise_message(format!("entry {} is a whiteout of an invalid name", name.escape_ascii())))
         }
         Some(hidden) => Ok(Role::Whiteout(hidden)),
     }
@@ -42,7 +42,7 @@ pub fn clean(path: &[u8]) -> Result<Vec<u8>, String> {
     for part in path.split(|b| *b == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => return Err(sanitise_message(format!("entry {} climbs out of the archive with '..'", path.escape_ascii()))),
+            b".." => return Err(sanitise_message(format!("entry {} escapes the archive with '..'", path.escape_ascii()))),
             part => parts.push(part),
         }
     }

@@ -78,7 +78,7 @@ impl Marker {
             match serde_json::from_slice::<Self>(&bytes) {
                 Ok(marker) if marker.is_complete(layout) && layout.marker(&marker.manifest) == path => found.push(marker),
                 _ => {
-                    tracing::warn!(path = %path.display(), "an image is incomplete and is forgotten");
+                    tracing::warn!(path = %path.display(), "removing the marker of an incomplete image");
                     fs::remove_file(&path).map_err(io_error("remove", &path))?;
                 }
             }
@@ -147,7 +147,7 @@ impl HeldMarker {
             match serde_json::from_slice::<Self>(&bytes) {
                 Ok(held) if held.format == FORMAT && held.blobs().all(|d| layout.blob(d).is_file()) => found.push(held),
                 _ => {
-                    tracing::warn!(path = %path.display(), "a manifest is incomplete and is forgotten");
+                    tracing::warn!(path = %path.display(), "removing the marker of an incomplete manifest");
                     fs::remove_file(&path).map_err(io_error("remove", &path))?;
                 }
             }

@@ -121,11 +121,11 @@ fn discard_later(layout: Layout, swept: Staging) {
     let work = move || {
         drop(swept);
         if let Err(error) = layout.empty_old() {
-            tracing::warn!(%error, "what an earlier process left half made stays until the store is opened again");
+            tracing::warn!(%error, "old staging directories remain until the store is opened again");
         }
     };
     if let Err(error) = std::thread::Builder::new().name("discard".to_owned()).spawn(work) {
-        tracing::warn!(%error, "what nobody needs stays on the disk until the store is opened again");
+        tracing::warn!(%error, "unused content stays on the disk until the store is opened again");
     }
 }
 
@@ -140,7 +140,7 @@ impl ContentStore {
             Ok(swept) if swept.is_empty()? && layout.is_old_empty()? => {}
             Ok(swept) => discard_later(layout.clone(), swept),
             // A full disk is not fatal: stored images can still run, and a later sweep removes the unused content.
-            Err(Error::NoSpace(place)) => tracing::warn!(place, "a full disk: what nobody needs stays"),
+            Err(Error::NoSpace(place)) => tracing::warn!(place, "the disk is full: unused content was not removed"),
             Err(error) => return Err(error.into()),
         }
         let store = Self {
@@ -198,7 +198,7 @@ impl ContentStore {
         if !state.held.values().any(|held| held.references.contains(digest))
             && let Err(error) = self.layout.record_arrival(digest)
         {
-            tracing::warn!(%digest, %error, "a blob may go before its manifest comes");
+            tracing::warn!(%digest, %error, "a blob may be pruned before its manifest arrives");
         }
         Some(size)
     }

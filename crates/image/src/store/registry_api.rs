@@ -30,7 +30,7 @@ use std::{
 impl Uploads for ContentStore {
     fn begin(&self) -> Result<String, OciError> {
         if let Err(error) = self.sweep_when_due() {
-            tracing::warn!(%error, "content that nobody needs stays");
+            tracing::warn!(%error, "cannot remove unused content");
         }
         self.uploads().begin(self.layout())
     }
@@ -45,7 +45,7 @@ impl Uploads for ContentStore {
 
     fn expire(&self) {
         if let Err(error) = self.uploads().expire(self.layout()) {
-            tracing::warn!(%error, "uploads that came to nothing stay");
+            tracing::warn!(%error, "cannot remove abandoned uploads");
         }
     }
 

@@ -69,7 +69,7 @@ fn is_expired(idle: Duration, age: Duration) -> bool {
 /// Fails if the upload at `path` is too old, or if all unfinished uploads together exceed their share of the disk.
 pub fn check_quota(layout: &Layout, path: &Path) -> Result<(), OciError> {
     if age(path) > MAX_UPLOAD_AGE {
-        return Err(OciError::new(Code::BlobUploadInvalid, "the upload has taken more than a day: begin anew"));
+        return Err(OciError::new(Code::BlobUploadInvalid, "the upload has taken more than a day: start it again"));
     }
     let dir = layout.dir.join("uploads");
     let stat = statvfs(&dir).map_err(|e| io_error("ask for the size of", &dir)(e.into()))?;

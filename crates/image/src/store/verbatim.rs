@@ -25,7 +25,7 @@ pub fn hold(store: &ContentStore, bytes: &[u8], media_type: &str) -> Result<Held
     if let Some(inner) = document.media_type.as_deref().filter(|inner| normalise_media_type(inner) != *media_type) {
         return Err(OciError::new(
             Code::ManifestInvalid,
-            format!("the manifest says it is {inner}, its request that it is {media_type}"),
+            format!("the manifest has the media type {inner}, but the request has {media_type}"),
         ));
     }
     store_manifest(store, bytes, document.descriptors().collect())?;

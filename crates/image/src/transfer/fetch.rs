@@ -221,7 +221,7 @@ impl<'a> ResumingReader<'a> {
             if self.backoff.tries() >= MAX_TRIES {
                 return Err(io::Error::new(why.kind(), why.to_string()));
             }
-            tracing::debug!(digest = %self.digest, done = self.done, %why, "transfer broke off, taking it up again");
+            tracing::debug!(digest = %self.digest, done = self.done, %why, "transfer was interrupted, resuming");
             std::thread::sleep(self.backoff.next_delay());
             match self.source.open(self.digest, self.done) {
                 Ok(reader) => {

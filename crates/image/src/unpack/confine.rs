@@ -41,7 +41,7 @@ fn change_root(dir: &Path) -> Result<(), Failure> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).map_err(syscall_error("make mounts private"))?;
     mount(Some(dir), dir, none, MsFlags::MS_BIND, none).map_err(syscall_error("bind the layer's directory"))?;
     let shut = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(none, dir, none, shut, none).map_err(syscall_error("shut the layer's directory"))?;
+    mount(none, dir, none, shut, none).map_err(syscall_error("restrict the mount of the layer's directory"))?;
     chdir(dir).map_err(syscall_error("enter the layer's directory"))?;
     match pivot_root(".", ".") {
         Ok(()) => umount2(".", MntFlags::MNT_DETACH).map_err(syscall_error("leave the machine's root"))?,

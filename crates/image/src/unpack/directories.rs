@@ -160,8 +160,8 @@ pub fn entry_error<'a>(doing: &'a str, path: &'a [u8]) -> impl Fn(Errno) -> Fail
 fn directory_error(path: &[u8], error: Errno) -> Failure {
     let shown = path.escape_ascii();
     match error {
-        Errno::EXDEV => Failure::Refused(format!("the archive climbs out through a symbolic link: {shown} leads outside")),
-        Errno::ELOOP => Failure::Refused(format!("the symbolic links of {shown} go round in a circle")),
+        Errno::EXDEV => Failure::Refused(format!("the archive escapes through a symbolic link: {shown} points outside")),
+        Errno::ELOOP => Failure::Refused(format!("the symbolic links of {shown} form a loop")),
         Errno::ENOTDIR => Failure::Refused(format!("entries lie below {shown}, which is no directory")),
         Errno::ENAMETOOLONG => Failure::Refused(format!("the name {shown} is too long")),
         error => entry_error("enter directory", path)(error),

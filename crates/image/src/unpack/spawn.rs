@@ -48,7 +48,7 @@ impl Helper {
         if let Some(pipe) = &input
             && let Err(error) = fcntl(pipe, FcntlArg::F_SETPIPE_SZ(PIPE_CAPACITY))
         {
-            tracing::debug!(%error, "the pipe keeps its size");
+            tracing::debug!(%error, "cannot enlarge the pipe to the unpack helper");
         }
         Ok(Self { child, input })
     }

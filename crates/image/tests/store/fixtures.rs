@@ -51,7 +51,7 @@ impl TestStore {
             }
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
-        panic!("images do not settle");
+        panic!("images were not flushed in time");
     }
 
     /// Returns every path in the store's directory, so that a test can check that a failed call changed nothing.

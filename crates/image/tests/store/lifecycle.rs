@@ -155,7 +155,7 @@ fn leftovers_of_a_crash_are_gone_when_the_store_is_opened() {
     let store = ContentStore::open(options(&root)).unwrap();
     assert_eq!(store.list().unwrap(), std::slice::from_ref(&image));
     let names = |part: &str| fs::read_dir(dir.join(part)).unwrap().map(|e| e.unwrap().file_name()).collect::<Vec<_>>();
-    assert_eq!((names("layers").len(), names("images").len()), (1, 1), "out of sight at once");
+    assert_eq!((names("layers").len(), names("images").len()), (1, 1), "stray content is moved away immediately");
     // Poll, because the background flush briefly uses a staging directory, and old content is deleted asynchronously.
     for _ in (0..500).take_while(|_| !names("staging").is_empty() || !names("old").is_empty()) {
         std::thread::sleep(std::time::Duration::from_millis(10));
@@ -187,11 +187,11 @@ fn prune_removes_unused_content() {
     store.store.ensure(&base, &blobs, &no_progress).unwrap();
     assert_eq!(store.store.prune(&[both.clone(), base.clone()]).unwrap().discard().unwrap(), 0);
     let swept = store.store.prune(std::slice::from_ref(&base)).unwrap();
-    assert!(!image.layers[1].exists() && store.store.find(&both).unwrap().is_none(), "out of sight at once");
+    assert!(!image.layers[1].exists() && store.store.find(&both).unwrap().is_none(), "pruned content is moved away immediately");
     store.store.ensure(&both, &blobs, &no_progress).unwrap();
     let freed = swept.discard().unwrap();
     assert!((100_000..200_000).contains(&freed), "a layer, unpacked and not: {freed}");
-    assert!(image.layers[1].exists(), "what came meanwhile stays");
+    assert!(image.layers[1].exists(), "a layer fetched after the sweep is preserved");
     store.store.prune(std::slice::from_ref(&base)).unwrap().discard().unwrap();
     assert!(!image.layers[1].exists() && image.layers[0].exists());
     assert_eq!(store.store.list().unwrap().iter().map(|i| &i.digest).collect::<Vec<_>>(), [&base]);

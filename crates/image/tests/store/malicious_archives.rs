@@ -24,10 +24,10 @@ fn import_error(bytes: &[u8]) -> String {
 #[test]
 fn names_that_escape_are_rejected() {
     let error = import_error(&Tar::new().file("ok", b"").file("../../../evil", b"x").finish());
-    assert!(error.contains("climbs out of the archive with '..'") && error.contains("../../../evil"), "{error}");
-    assert!(import_error(&Tar::new().file("a/../../b", b"").finish()).contains("climbs out"));
+    assert!(error.contains("escapes the archive with '..'") && error.contains("../../../evil"), "{error}");
+    assert!(import_error(&Tar::new().file("a/../../b", b"").finish()).contains("escapes"));
     assert!(import_error(&Tar::new().pax("path", b"x\0y").file("x", b"").finish()).contains("zero byte"));
-    assert!(import_error(&Tar::new().file("etc/.wh...", b"").finish()).contains("hides nothing"));
+    assert!(import_error(&Tar::new().file("etc/.wh...", b"").finish()).contains("whiteout of an invalid name"));
 }
 
 #[test]
@@ -36,16 +36,16 @@ fn links_that_escape_are_rejected() {
     let target = out.path().to_str().unwrap();
     for link in [target, "/", "../..", "x/../../.."] {
         let error = import_error(&Tar::new().dir("x/").symlink("out", link).file("out/evil", b"x").finish());
-        assert!(error.contains("climbs out through a symbolic link") && error.contains("out"), "{link}: {error}");
+        assert!(error.contains("escapes through a symbolic link") && error.contains("out"), "{link}: {error}");
     }
     assert!(!out.path().join("evil").exists());
     let error = import_error(&Tar::new().symlink("out", target).hard("grab", "out/passwd").finish());
-    assert!(error.contains("climbs out"), "{error}");
+    assert!(error.contains("escapes"), "{error}");
     let error = import_error(&Tar::new().hard("grab", "/etc/passwd").finish());
     assert!(error.contains("no file of the archive"), "{error}");
     let error = import_error(&Tar::new().hard("grab", "../../etc/passwd").finish());
-    assert!(error.contains("climbs out"), "{error}");
-    assert!(import_error(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").finish()).contains("circle"));
+    assert!(error.contains("escapes"), "{error}");
+    assert!(import_error(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").finish()).contains("form a loop"));
     assert!(import_error(&Tar::new().file("a", b"").file("a/x", b"").finish()).contains("no directory"));
     // A file entry replaces an existing link instead of writing to its target.
     let store = test_store();
@@ -209,7 +209,7 @@ fn the_helper_is_confined() {
         assert_ne!(of(&proc), of("/proc/self"), "{namespace}");
     }
     let root: Vec<_> = fs::read_dir(format!("{proc}/root")).unwrap().map(|e| e.unwrap().file_name()).collect();
-    assert_eq!(root, ["seen"], "all it can name");
+    assert_eq!(root, ["seen"], "the helper's root is the layer's directory");
     assert_eq!(fs::read_to_string(format!("{proc}/mounts")).unwrap().lines().count(), 1);
     input.write_all(&tar[512..]).unwrap();
     drop(input);

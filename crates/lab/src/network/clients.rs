@@ -33,9 +33,9 @@ impl Client {
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
-        let (head, body) = text.split_once("\r\n\r\n").ok_or_else(|| io::Error::other(format!("cut off: {text:?}")))?;
+        let (head, body) = text.split_once("\r\n\r\n").ok_or_else(|| io::Error::other(format!("truncated response: {text:?}")))?;
         if head.split(' ').nth(1) != Some("200") {
-            return Err(io::Error::other(format!("answer: {head:?}")));
+            return Err(io::Error::other(format!("unexpected response: {head:?}")));
         }
         Ok(body.to_owned())
     }
@@ -47,7 +47,7 @@ impl Client {
         socket.send_to(&encode_query(name), (server, 53))?;
         let mut buffer = [0; 1232];
         let (count, _) = socket.recv_from(&mut buffer)?;
-        parse_addresses(&buffer[..count]).ok_or_else(|| io::Error::other("an answer that cannot be read"))
+        parse_addresses(&buffer[..count]).ok_or_else(|| io::Error::other("malformed DNS response"))
     }
 }
 
@@ -56,7 +56,7 @@ fn encode_query(name: &str) -> Vec<u8> {
     let [a, b] = base::env::random_bytes::<2>();
     let mut out = vec![a, b, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.trim_end_matches('.').split('.') {
-        out.push(u8::try_from(label.len()).unwrap_or_else(|_| panic!("{name} is no name")));
+        out.push(u8::try_from(label.len()).unwrap_or_else(|_| panic!("{name} is not a valid DNS name")));
         out.extend_from_slice(label.as_bytes());
     }
     out.extend_from_slice(&[0, 0, 1, 0, 1]);

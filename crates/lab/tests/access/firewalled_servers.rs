@@ -55,7 +55,7 @@ fn the_agent_opens_every_connection() {
     ok(&lab, "server set s2 roost.inbound=false");
     // A connection opened before the label was set, for example to copy the image, retransmits its SYN until it times out.
     let is_calling = || !lab.exec_on("s1", &words("ss -Htn state syn-sent")).run().assert_code(0).stdout.is_empty();
-    eventually(TIMEOUT, "earlier calls have ended", || !is_calling());
+    eventually(TIMEOUT, "earlier connection attempts have ended", || !is_calling());
     let captures = ["s1", "s2", "s3"].map(|server| capture_syns(&lab, server));
     import_on(&lab, "s2");
     run("s3:three", "from-s2");

@@ -90,11 +90,11 @@ fn restart_daemon(lab: &Lab, server: &str) {
 
 fn pause_process(lab: &Lab, server: &str, (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
     let Some((name, process)) = pick_process(lab, server, (&["manager", "agent", "daemon", "shim"], rng)) else { return };
-    log(&format!("fault: {name} is held"));
+    log(&format!("fault: {name} is paused"));
     process.try_signal(Signal::SIGSTOP);
     meanwhile(rng);
     process.try_signal(Signal::SIGCONT);
-    log(&format!("end: {name} goes on"));
+    log(&format!("end: {name} is resumed"));
 }
 
 /// Fills a server's disk. Half of the time it also kills a process there, which must then restart without free space.
@@ -106,7 +106,7 @@ fn fill_disk(lab: &Lab, (server, spared): (&str, bool), (rng, meanwhile): (&mut 
     }
     meanwhile(rng);
     drop(full);
-    log(&format!("end: {server} has room again"));
+    log(&format!("end: {server} has free space again"));
 }
 
 fn disrupt_network(lab: &Lab, words: &[&str], (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
@@ -125,5 +125,5 @@ pub fn recover(lab: &Lab) {
         let all: Vec<api::view::ServerView> = serde_json::from_str(&out.stdout).unwrap_or_default();
         out.code == 0 && all.len() == lab.servers().len() && all.iter().all(|server| server.liveness == Liveness::Alive)
     };
-    eventually(TIMEOUT, "every server is there", there);
+    eventually(TIMEOUT, "every server is alive", there);
 }

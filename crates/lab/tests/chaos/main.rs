@@ -5,7 +5,7 @@
 //! `ROOST_CHAOS_SECONDS` sets the duration and `ROOST_CHAOS_SEED` the seed. The same seed gives the same changes and faults, but
 //! not the same timing.
 
-#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod change;
 mod fault;
@@ -71,7 +71,7 @@ fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
         }
         sizes.extend((mood == FaultScope::Sparing).then(|| Footprint::measure_all(&lab)));
     }
-    log(&format!("{} changes acknowledged, {} cut off, {} refused", model.acknowledged, model.interrupted, model.refused));
+    log(&format!("{} changes acknowledged, {} interrupted, {} refused", model.acknowledged, model.interrupted, model.refused));
     assert!(model.acknowledged > 0);
     properties::assert_no_growth(&sizes);
 }

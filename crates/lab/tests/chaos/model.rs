@@ -82,7 +82,7 @@ impl Model {
     /// becomes the only candidate.
     #[track_caller]
     pub fn observe(&mut self, lab: &Lab) -> State {
-        let is = eventually_some(TIMEOUT, "a manager that says what is there", || read_state(lab));
+        let is = eventually_some(TIMEOUT, "the manager responds", || read_state(lab));
         assert!(self.candidates.contains(&is), "there is\n{is:#?}\nbut what was acknowledged is\n{:#?}", self.candidates);
         self.candidates = vec![is.clone()];
         is
@@ -100,7 +100,7 @@ impl Model {
             8 if out.stderr.contains("nobody listens") => Outcome::Rejected,
             // The request was interrupted, so the change may or may not have been applied.
             1 | 8 => Outcome::Interrupted,
-            code => panic!("{code} is no answer to this\n{out}"),
+            code => panic!("{code} is an unexpected exit code\n{out}"),
         };
         log(&format!("{answer:?} {line}   {}", out.stderr.lines().next().unwrap_or_default()));
         match answer {

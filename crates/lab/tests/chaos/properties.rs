@@ -76,7 +76,7 @@ fn check_state(lab: &Lab, state: &State, wanted: &BTreeSet<String>) -> Result<()
     }
     let programs = count_programs(lab);
     if programs != wanted.len() {
-        return Err(format!("{programs} programs for {} that shall run", wanted.len()));
+        return Err(format!("{programs} programs for {} that should run", wanted.len()));
     }
     check_dns(lab, state, &all)
 }
@@ -175,5 +175,5 @@ pub fn assert_no_growth(samples: &[Vec<Footprint>]) {
             grown.push(line);
         }
     }
-    assert!(grown.is_empty(), "more than a fifth has been added: {grown:#?}");
+    assert!(grown.is_empty(), "grew by more than 20 %: {grown:#?}");
 }

@@ -44,13 +44,13 @@ fn a_program_reads_pages_and_changes() {
     // The first line lists all containers. Later lines list only the changes.
     let watching = curl(&lab, &[], "watch=true&changes=true").start();
     let lines = || -> Vec<Value> { watching.stdout().lines().filter_map(|line| serde_json::from_str(line).ok()).collect() };
-    eventually(TIMEOUT, "everything", || lines().first().is_some_and(|line| line["changed"].as_object().unwrap().len() == 13));
+    eventually(TIMEOUT, "the full list", || lines().first().is_some_and(|line| line["changed"].as_object().unwrap().len() == 13));
     let alone = lab.container("alone").id.unwrap().to_string();
     lab.ok(&["freeze", "alone"]);
     eventually(TIMEOUT, "a change", || lines().iter().skip(1).any(|line| line["changed"][&alone]["state"] == "frozen"));
     assert!(lines().iter().skip(1).all(|line| line["changed"].as_object().unwrap().len() <= 1), "{:?}", lines());
     lab.ok(&["rm", "-f", "alone"]);
-    eventually(TIMEOUT, "its end", || lines().iter().any(|line| line["gone"] == serde_json::json!([alone])));
+    eventually(TIMEOUT, "the removal", || lines().iter().any(|line| line["gone"] == serde_json::json!([alone])));
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn an_idle_cluster_plans_nothing_and_commits_nothing() {
     };
     assert_eq!(counters().len(), 2);
     let quiet = Duration::from_secs(if lab::is_long() { 60 } else { 5 });
-    eventually(quiet * 8, "the counters stand still", || {
+    eventually(quiet * 8, "the counters stop changing", || {
         let before = counters();
         std::thread::sleep(quiet);
         before == counters()

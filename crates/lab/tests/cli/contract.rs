@@ -388,7 +388,7 @@ fn the_api_describes_itself() {
             count += 1;
             assert!(
                 status != 405 && !body.contains("in this API") && (status == 200 || real != api::cluster::install::BINARY),
-                "{method} {path} is described and not there: {status} {body}"
+                "{method} {path} is documented but not served: {status} {body}"
             );
             assert!(status < 500 || serde_json::from_str::<api::Error>(&body).is_ok(), "{method} {path}: {status} {body}");
         }

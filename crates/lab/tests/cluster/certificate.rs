@@ -56,7 +56,7 @@ fn an_expiring_server_certificate_is_renewed() {
         lab.roost_process(server, "agent").unwrap().signal(Signal::SIGKILL);
         eventually(TIMEOUT, "another certificate", || is_valid_for(&lab, server, 300));
     }
-    eventually(TIMEOUT, "both servers are there", || {
+    eventually(TIMEOUT, "both servers are alive", || {
         lab.server_views().iter().all(|view| view.liveness == api::cluster::server::Liveness::Alive)
     });
     lab.ok(&["exec", "web/1", "true"]);

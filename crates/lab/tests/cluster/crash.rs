@@ -50,7 +50,7 @@ impl Model {
     /// Reads a job's actual count, waiting for the manager if necessary, and asserts that it is a possible one. It then becomes
     /// the only possible count.
     fn observe(&mut self, lab: &Lab, name: &str) -> u64 {
-        let is = eventually_some(TIMEOUT, "a manager that says what is true", || actual_count(lab, name));
+        let is = eventually_some(TIMEOUT, "the manager responds", || actual_count(lab, name));
         let may = self.jobs.get_mut(name).unwrap();
         assert!(may.contains(&is), "job {name} has {is} instances, but was acknowledged to have one of {may:?}");
         *may = BTreeSet::from([is]);
@@ -81,7 +81,7 @@ impl Model {
                 may.insert(new);
                 self.interrupted += 1;
             }
-            code => panic!("{code} is no answer to this, with {may:?} possible\n{out}"),
+            code => panic!("{code} is an unexpected exit code, with {may:?} possible\n{out}"),
         }
     }
 }
@@ -162,7 +162,7 @@ fn crash(lab: &Lab, rounds: u64, mut rng: Rng) {
 fn assert_model_holds(lab: &Lab, model: &mut Model) {
     let wanted: u64 = JOBS.iter().map(|name| model.observe(lab, name)).sum();
     let wanted = usize::try_from(wanted).unwrap();
-    eprintln!("{} changes acknowledged, each of them there; {} cut off, each done or not", model.acknowledged, model.interrupted);
+    eprintln!("{} changes acknowledged, all applied; {} interrupted, each either applied or not", model.acknowledged, model.interrupted);
     assert!(model.acknowledged > 0);
     eventually(TIMEOUT, "as many programs as instances as asked for", || {
         let all = lab.containers();

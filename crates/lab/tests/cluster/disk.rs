@@ -60,16 +60,16 @@ fn works_on_a_full_disk(lab: &Lab, server: &str) {
     let full = FullDisk::fill(&lab.server_dir(server).join("lib"));
     lab.ok(&["exec", &victim, "--", "/bin/true"]);
     lab.ok(&["kill", "-s", "TERM", &gone]);
-    eventually(TIMEOUT, "an end is seen", || lab.container(&gone).exit_code == Some(143));
+    eventually(TIMEOUT, "the exit is reported", || lab.container(&gone).exit_code == Some(143));
     for word in ["agent", "manager"] {
         lab.roost_process(server, word).inspect(|own| own.signal(Signal::SIGKILL));
     }
-    eventually(TIMEOUT, "all is there after a crash", || {
+    eventually(TIMEOUT, "all containers are listed after a crash", || {
         lab.roost(&["ls"]).code == 0 && container_states(lab).len() == before.len() + 1
     });
     lab.ok(&["rm", "-f", &gone]);
     lab.ok(&["scalejob", "web", "2"]);
-    eventually(TIMEOUT, "what is not wanted does not run", || {
+    eventually(TIMEOUT, "the surplus instances stop", || {
         let all = lab.servers().into_iter().flat_map(|server| lab.processes(&server));
         all.filter(|process| argv(process) == "/bin/httpd").count() == 2
     });
@@ -99,7 +99,7 @@ fn stops_the_filling_container(lab: &Lab, server: &str, script: &str) {
     let after = ["run", "-d", &format!("{server}:after"), "tiny", "--", "/bin/sleep", "600"];
     lab.command(&after).timeout(recovery_timeout()).run().assert_code(0);
     lab.ok(&["rm", "-f", "after"]);
-    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "nobody else has noticed", || container_states(lab) == before);
+    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "the other containers are unaffected", || container_states(lab) == before);
     eprintln!("{server}: as before {:?} after a container filled it", freed.elapsed());
 }
 

@@ -142,7 +142,7 @@ fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
     // The replaced instances keep running on the partitioned server, as intended, because it receives no new assignment.
     assert!(
         lab.inventory("s2").added_since(&before).iter().any(|line| line.contains("httpd")),
-        "s2 lives by its last assignment"
+        "s2 keeps running its last assignment"
     );
     lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     let healed = base::env::instant();

@@ -156,7 +156,7 @@ fn a_server_whose_daemon_was_killed_gets_another_when_it_is_switched_on() {
     let before = stable_state(&lab.container("c1"));
     assert!(lab.sandbox(&["start", "s1"]).run().assert_code(4).stderr.contains("up already"));
     lab.roost_process("s1", "daemon").unwrap().signal(Signal::SIGKILL);
-    eventually(TIMEOUT, "its parts have gone with it", || {
+    eventually(TIMEOUT, "the manager and the agent have exited too", || {
         lab.roost_process("s1", "manager").is_none() && lab.roost_process("s1", "agent").is_none()
     });
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
@@ -190,5 +190,5 @@ fn a_change_made_while_an_agent_was_away_arrives_when_it_is_back() {
     });
     let still =
         lab.processes("s2").iter().filter(|process| process.argv.first().is_some_and(|program| program == "/bin/sleep")).count();
-    assert_eq!(still, lab.instances_on("job", "s2").len(), "what runs on s2 is what is said to");
+    assert_eq!(still, lab.instances_on("job", "s2").len(), "the processes on s2 match the reported instances");
 }

@@ -50,7 +50,7 @@ fn a_commit_captures_the_current_files() {
     let out = lab.ok(&["commit", "s2:c1", "web:2"]);
     assert!(out.stderr.contains("web:2@sha256:"), "{out}");
     let after = lab.container("c1");
-    assert_eq!((after.id, after.pid, after.state), (before.id, before.pid, InstanceState::Running), "it went on");
+    assert_eq!((after.id, after.pid, after.state), (before.id, before.pid, InstanceState::Running), "the container kept running");
     // The image has the committed files on every server. Later changes in the base container do not affect it.
     write(&lab, "c1", "two");
     for place in ["s1", "s2", "s3"] {
@@ -90,7 +90,7 @@ fn a_clone_runs_on_any_server_and_is_independent() {
     let out = lab.ok(&["clone", "c2", "s2:c3", "--start"]);
     assert!(out.stderr.contains("c3 running on s2"), "{out}");
     assert_eq!(file_state(&lab, "c3"), "other\nfresh\n");
-    assert!(images(&lab, &[]).iter().all(|image| !image.name.starts_with("commit/")), "they are our own business");
+    assert!(images(&lab, &[]).iter().all(|image| !image.name.starts_with("commit/")), "internal images are hidden");
     assert_eq!(images(&lab, &["-a"]).iter().filter(|image| image.name.starts_with("commit/")).count(), 2);
     // A clone keeps working after its base container is removed.
     lab.ok(&["rm", "-f", "c1", "c2"]);
@@ -169,16 +169,16 @@ fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
         names.len() == 5 && names.iter().all(|name| file_state(&lab, name) == text)
     };
     assert!(all(CHANGED));
-    assert_eq!(lab.container("c1").pid, pid, "the base went on");
+    assert_eq!(lab.container("c1").pid, pid, "the base container kept running");
     // Each instance has its own files.
     write(&lab, "c1/1", "alone");
     assert_eq!(file_state(&lab, "c1/2"), CHANGED);
     write(&lab, "c1", "two");
     let out = lab.ok(&["upgradejob", "c1"]);
     assert!(out.stderr.contains("revision 2"), "{out}");
-    eventually(TIMEOUT, "all are of the base as it stood then", || all("two\nfresh\n"));
+    eventually(TIMEOUT, "all instances have the new files", || all("two\nfresh\n"));
     lab.ok(&["rollbackjob", "c1"]);
-    eventually(TIMEOUT, "all are as they were first", || all(CHANGED));
+    eventually(TIMEOUT, "all instances have the original files", || all(CHANGED));
     // Images that the job can roll back to cannot be deleted.
     let records = images(&lab, &["-a"]);
     let ours: Vec<_> = records.iter().filter(|image| image.name.starts_with("commit/c1:")).collect();

@@ -154,7 +154,7 @@ fn check_special_copies(lab: &Lab, dir: &Path) {
     let files = "./.hidden ./css/a.css ./disk ./index.html ./twice ";
     let names = "busybox find . -type f -name '[!c]*' | busybox sort | tr '\\n' ' '";
     assert_eq!(inside(&format!("cd /fresh; {names}")), files);
-    assert_eq!(inside(&format!("cd /real/dist; {names}")), files, "a link to a folder stays, and is one");
+    assert_eq!(inside(&format!("cd /real/dist; {names}")), files, "a symbolic link to a directory is kept and followed");
     assert_eq!(
         inside("cat /site/index.html /site/css/b.css /site/caf*; test -e /site/socket || echo none"),
         "newkept\nlatinnone\n"
@@ -310,7 +310,7 @@ fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected() {
     assert_eq!(out.stderr, "error: job/1 is on s2, not on s1\n");
     // `rm -f` does not wait for a program that ignores SIGTERM, as `sleep` does when it is PID 1.
     let forced = lab.ok(&["rm", "-f", "only"]);
-    assert!(forced.elapsed < Duration::from_secs(8), "its grace of ten seconds was waited for\n{forced}");
+    assert!(forced.elapsed < Duration::from_secs(8), "rm waited for the grace period of ten seconds\n{forced}");
 }
 
 #[test]

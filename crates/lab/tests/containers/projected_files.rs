@@ -40,7 +40,7 @@ fn a_changed_config_reaches_and_signals_every_instance() {
     eventually(TIMEOUT, "all have the first text", || all_say("one"));
     run_with_stdin(&lab, &["config", "set", "app", "-"], "two\n");
     eventually(TIMEOUT, "all have the second text", || all_say("two"));
-    assert_eq!(processes(), before, "nobody was started again");
+    assert_eq!(processes(), before, "no instance was restarted");
     // An instance that is added later starts with the new text.
     lab.ok(&["scalejob", "web", "+1"]);
     eventually(TIMEOUT, "the new one has it too", || last_line(&lab, &format!("web/{}", count + 1)) == "two");
@@ -73,7 +73,7 @@ fn a_change_runs_a_command_or_restarts_the_container() {
     run_with_stdin(&lab, &["config", "set", "app"], "echo two > /srv/ran\n");
     eventually(TIMEOUT, "the command", || lab.roost(&["exec", "command", "cat", "/srv/copy"]).text() == "echo two > /srv/ran");
     eventually(TIMEOUT, "the start", || lab.container("restart").pid.is_some_and(|pid| Some(pid) != before[1]));
-    eventually(TIMEOUT, "what it said", || last_line(&lab, "restart") == "echo two > /srv/ran");
+    eventually(TIMEOUT, "the log line", || last_line(&lab, "restart") == "echo two > /srv/ran");
     eventually(TIMEOUT, "a program from a config", || lab.roost(&["exec", "read-only", "cat", "/srv/ran"]).text() == "two");
     assert_eq!(lab.ok(&["exec", "nothing", "cat", "/etc/app.conf"]).text(), "echo two > /srv/ran");
     let after = pids();

@@ -132,14 +132,14 @@ fn long_and_unterminated_lines_are_logged_unchanged() {
     let long =
         "printf '%s' ab; for n in $(seq 1 9000); do printf '%s' '€uro'; done; echo; echo next; printf 'Sure? ' >&2; read x";
     lab.ok(&["run", "-di", "--stop-timeout", "300ms", "c1", "tiny", "--", "/bin/sh", "-c", long]);
-    eventually(TIMEOUT, "its question", || lab.ok(&["logs", "c1"]).stderr == "Sure? ");
+    eventually(TIMEOUT, "the prompt", || lab.ok(&["logs", "c1"]).stderr == "Sure? ");
     let wanted = format!("ab{}\nnext\n", "€uro".repeat(9000));
     assert!(lab.ok(&["logs", "c1"]).stdout == wanted);
-    assert!(lab.ok(&["logs", "--tail", "3", "c1"]).stdout == wanted, "the question is the third line");
+    assert!(lab.ok(&["logs", "--tail", "3", "c1"]).stdout == wanted, "the prompt is the third line");
     let out = lab.ok(&["logs", "--tail", "2", "c1"]);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("next\n", "Sure? "));
     let following = lab.command(&["logs", "-f", "--tail", "1", "c1"]).start();
-    eventually(TIMEOUT, "the question is followed", || following.stderr() == "Sure? ");
+    eventually(TIMEOUT, "the prompt is followed", || following.stderr() == "Sure? ");
 }
 
 /// An open request whose response is read no further than its status.
@@ -209,7 +209,7 @@ fn assert_responsive(lab: &Lab, when: &str) {
         // Wait for longer than the report interval of an idle server.
         std::thread::sleep(Duration::from_secs(if is_long() { 20 } else { 0 }));
     });
-    eprintln!("{when}: a sign of life is {silence} s old at most, a report {report} s; jobs run after {took:?}");
+    eprintln!("{when}: a heartbeat is {silence} s old at most, a report {report} s; jobs run after {took:?}");
     // A report is sent every 5 s, or at once when something has changed.
     assert!(!is_long() || (silence < 1.2 && report < 6.0), "late by more than a second");
 }
@@ -234,7 +234,7 @@ fn idle_streams_never_block_containers_or_dns() {
         // Open a few at a time until one is rejected because of the limit. On a loaded machine, others may fail with a timeout.
         let (mut opened, mut full) = (0, false);
         while !full || opened < stream_count() {
-            assert!(opened < 2 * stream_count(), "so many of these are taken: {kind}");
+            assert!(opened < 2 * stream_count(), "too many of these were accepted: {kind}");
             let mut some: Vec<_> = (0..20).map(|_| begin(kind)).collect();
             opened += some.len();
             some.retain_mut(|one| match one.rejection() {
@@ -264,6 +264,6 @@ fn idle_streams_never_block_containers_or_dns() {
         "error: 128 commands run in containers for root on this server, and no more may: end some first\n"
     );
     drop(held);
-    eventually(TIMEOUT, "there is room again", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);
-    eventually(TIMEOUT, "nothing of them is left", || !lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("/bin/cat"));
+    eventually(TIMEOUT, "exec is accepted again", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);
+    eventually(TIMEOUT, "no exec process is left", || !lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("/bin/cat"));
 }

@@ -136,17 +136,17 @@ fn readiness_and_liveness_probes_have_their_effects() {
         lab.job("web").instances.iter().filter(|one| one.phase == Some(Phase::Running)).count() == 3
     });
     assert_eq!(lab.job("web").healthy, 0);
-    assert!(lab.dig("s1", "web.internal").is_empty() && lab.curl("http://10.200.0.1:8080/").code != 0, "nobody is ready");
+    assert!(lab.dig("s1", "web.internal").is_empty() && lab.curl("http://10.200.0.1:8080/").code != 0, "no instance is ready");
     for slot in [1, 2] {
         exec_script(&lab, &format!("web/{slot}"), "touch /tmp/ready");
     }
-    eventually(TIMEOUT, "two are", || lab.dig("s3", "web.internal").len() == 2 && lab.job("web").healthy == 2);
+    eventually(TIMEOUT, "two are ready", || lab.dig("s3", "web.internal").len() == 2 && lab.job("web").healthy == 2);
     assert_eq!(lab.curl("http://10.200.0.3:8080/").assert_code(0).stdout, "tiny\n");
     // A failing readiness probe removes the instance from DNS but does not restart it.
     let before = lab.job("web").instances;
     exec_script(&lab, "web/1", "rm /tmp/ready");
-    eventually(TIMEOUT, "one is busy", || lab.dig("s2", "web.internal").len() == 1);
-    eventually(TIMEOUT, "it says so", || lab.container("web/1").state == InstanceState::NotReady);
+    eventually(TIMEOUT, "one is not ready", || lab.dig("s2", "web.internal").len() == 1);
+    eventually(TIMEOUT, "its state is not-ready", || lab.container("web/1").state == InstanceState::NotReady);
     let after = lab.job("web").instances;
     assert!(before.iter().zip(&after).all(|(before, after)| (before.id, before.pid) == (after.id, after.pid)));
     // A failing liveness probe restarts the same instance in place.
@@ -196,7 +196,7 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
     assert_eq!(logs, "begun\nworked\n", "it is not started again, and its logs are there");
     // When a server is lost, only its uncompleted slots are started elsewhere.
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "four go on", || {
+    eventually(TIMEOUT, "four are running", || {
         // Read the instances on s2 first. Until the server is declared lost, its instances count as running.
         let left = lab.instances_on("sum", "s2");
         let job = lab.job("sum");
@@ -226,7 +226,7 @@ fn an_upgrade_waits_until_new_instances_are_ready() {
     eventually(TIMEOUT, "all are ready", || lab.job("web").healthy == 3);
     let targets = lab.servers().iter().map(|server| (lab.address(server), 8080).into()).collect();
     let netns = lab.netns(OUTSIDE);
-    eventually(TIMEOUT, "the ports lead there", || lab.curl("http://10.200.0.2:8080/").stdout == "one\n");
+    eventually(TIMEOUT, "the published port responds", || lab.curl("http://10.200.0.2:8080/").stdout == "one\n");
     let asking = Requests::start(&netns, targets);
     lab.ok(&["upgradejob", "web", "--monitor", "1s", "--", "/bin/sh", "-c", &serve("two")]);
     assert_eq!(lab.job("web").healthy, 3);
@@ -267,9 +267,9 @@ fn the_containers_of_a_pod_start_in_order() {
         instances.iter().all(|one| logged(one, "migrate").starts_with("open sesame"))
     });
     let seen = lab.job("web");
-    assert_eq!((seen.healthy, lab.dig("s2", "web.internal").len()), (0, 0), "nothing leads to them yet");
+    assert_eq!((seen.healthy, lab.dig("s2", "web.internal").len()), (0, 0), "they are not in DNS yet");
     let says = |sentence: &str| instances.iter().all(|one| lab.ok(&["why", one]).stdout.contains(sentence));
-    eventually(TIMEOUT, "each says so", || says("container main comes after migrate, which has not done its work yet"));
+    eventually(TIMEOUT, "each reports the reason", || says("container main comes after migrate, which has not done its work yet"));
     exec_script(&lab, "db", "echo now > /www/go");
     eventually(TIMEOUT, "one waits for its neighbour", || says("container side comes after main, which is not healthy yet"));
     // Restart the agent. The new agent must start `side` once `main` is healthy.
@@ -280,7 +280,7 @@ fn the_containers_of_a_pod_start_in_order() {
     for one in instances {
         eventually(TIMEOUT, "it is ready", || lab.roost(&["exec", one, "--", "/bin/touch", "/www/ready"]).code == 0);
     }
-    eventually(TIMEOUT, "all serve", || lab.job("web").healthy == 3 && lab.dig("s2", "web.internal").len() == 3);
+    eventually(TIMEOUT, "all are ready", || lab.job("web").healthy == 3 && lab.dig("s2", "web.internal").len() == 3);
     eventually(TIMEOUT, "neighbours reach each other", || instances.iter().all(|one| logged(one, "side") == "tiny\n"));
     // Invalid templates are rejected before anything is created.
     let mut wrong = template("sleep 600", &json!({"init_container": true}), &json!({}));

@@ -202,7 +202,7 @@ fn interactive_terminal_mode_is_rejected_without_a_tty() {
     };
     no(&["run", "-it", "--rm", "c2", "tiny", "--", "/bin/sh"]);
     no(&["exec", "-it", "c1", "--", "/bin/sh"]);
-    assert_eq!(lab.containers().len(), 1, "nothing was made");
+    assert_eq!(lab.containers().len(), 1, "nothing was created");
     // `-t` without `-i` is allowed: scripts use it to get coloured output and send no input.
     let shows = ["tiny", "--", "/bin/sh", "-c", "test -t 1 && echo colours"];
     assert_eq!(lab.ok(&[&["run", "-t", "--rm", "c2"], &shows[..]].concat()).stdout, "colours\r\n");

@@ -53,7 +53,7 @@ fn every_name_is_answered_on_every_server() {
         lab.dig("s1", "other.internal") == [alone] && lab.dig("s1", "alone.internal").is_empty()
     });
     lab.ok(&["stop", "other"]);
-    eventually(TIMEOUT, "no name of what is stopped", || lab.dig("s2", "other.internal").is_empty());
+    eventually(TIMEOUT, "a stopped container has no name", || lab.dig("s2", "other.internal").is_empty());
 }
 
 /// Checks reverse lookups with a single try and a one-second timeout, like programs that write host names to their logs.
@@ -69,7 +69,7 @@ fn check_reverse_lookups(lab: &Lab, job: &JobView, alone: Ipv4Addr) {
         }
     }
     let unused = Ipv4Addr::from(u32::from(alone) | 0xff);
-    eventually(TIMEOUT, "an address nobody has", || back("s1", unused).contains("status: NXDOMAIN"));
+    eventually(TIMEOUT, "an unused address", || back("s1", unused).contains("status: NXDOMAIN"));
     // Check names without dots. A cluster name resolves, and an unknown one gets NXDOMAIN instead of being forwarded upstream on
     // every retry.
     let out = lab.roost(&["exec", "alone", "--", "/bin/sh", "-c", "nslookup alone; nslookup nobody"]);
@@ -113,7 +113,7 @@ fn an_instance_has_no_name_before_it_is_healthy() {
     while started.elapsed() < Duration::from_secs(1) {
         assert!(lab.dig("s1", "late.internal").is_empty());
     }
-    eventually(TIMEOUT, "told to go on", || lab.roost(&["exec", "late/1", "--", "/bin/touch", "/go"]).code == 0);
+    eventually(TIMEOUT, "the file is created", || lab.roost(&["exec", "late/1", "--", "/bin/touch", "/go"]).code == 0);
     eventually(TIMEOUT, "its name", || lab.dig("s1", "late.internal").len() == 1);
 }
 
@@ -155,7 +155,7 @@ fn external_names_are_forwarded_to_the_servers_resolver() {
                     .run();
                 out.text() == UPSTREAM_ANSWER.to_string()
             });
-            assert!(lab.dig("s1", "nobody.internal").is_empty(), "own names are never asked of others");
+            assert!(lab.dig("s1", "nobody.internal").is_empty(), "cluster names are never forwarded");
         }));
         done.store(true, Ordering::Relaxed);
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic));

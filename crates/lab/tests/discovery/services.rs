@@ -33,11 +33,11 @@ fn a_service_passes_while_its_container_runs_and_is_healthy() {
             && lab.ok(&["listchecks"]).stdout.contains("refused")
     });
     lab.ok(&["exec", "c1", "/bin/sh", "-c", "echo hello > /srv/index.html; touch /srv/go"]);
-    eventually(TIMEOUT, "all is well", || {
+    eventually(TIMEOUT, "all checks pass", || {
         has_states(&lab, "services", &[("wordpress@c1", "passing"), ("mycheck@c1", "passing"), ("page@c1", "passing")])
     });
     lab.ok(&["stop", "c1"]);
-    eventually(TIMEOUT, "nobody is told of it", || has_states(&lab, "listservice c1", &[("wordpress@c1", "-")]));
+    eventually(TIMEOUT, "the service is withdrawn", || has_states(&lab, "listservice c1", &[("wordpress@c1", "-")]));
     lab.ok(&["start", "c1"]);
     eventually(TIMEOUT, "it is back", || has_states(&lab, "listservice c1", &[("wordpress@c1", "passing")]));
     lab.ok(&["delcheck", "c1", "mycheck"]);
@@ -72,7 +72,7 @@ fn checks_support_status_body_headers_tls_and_commands() {
         lab.ok(&[&["addcheck", "c1", name], words].concat());
     }
     let expected = table.map(|(name, _, state)| (format!("{name}@c1"), state.to_owned()));
-    eventually(TIMEOUT, "each has its verdict", || states(&lab, "listchecks") == expected);
+    eventually(TIMEOUT, "each check has its expected state", || states(&lab, "listchecks") == expected);
     eventually(TIMEOUT, "the reason is shown", || lab.ok(&["listchecks"]).stdout.contains("does not contain"));
 }
 
@@ -83,7 +83,7 @@ fn every_instance_of_a_job_offers_its_services() {
     lab.ok(&["addservice", "web", "site", "80", "--tag", "blue"]);
     assert!(has_states(&lab, "listservice web", &[("site@web/1", "passing"), ("site@web/2", "passing")]));
     lab.ok(&["scalejob", "web", "0"]);
-    eventually(TIMEOUT, "nobody serves it", || has_states(&lab, "services", &[("site@web", "-")]));
+    eventually(TIMEOUT, "the service has no instance", || has_states(&lab, "services", &[("site@web", "-")]));
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn ok(lab: &Lab, line: &str) -> String {
 fn diff_lists_changes_and_export_writes_all_files() {
     let lab = with_images(&[]);
     ok(&lab, "docker run -d --name web -v data:/data -v /own --tmpfs /tmp stand-in");
-    assert_eq!(ok(&lab, "docker diff web"), "", "what is mounted is nobody's change");
+    assert_eq!(ok(&lab, "docker diff web"), "", "mounts do not count as changes");
     let script = "mkdir -p /new/deep; touch /new/deep/file /data/mounted /tmp/x /own/y; rm /stand-in; chmod 700 /usr/local; rm -r /usr/local/apache2; \
                   mkdir /usr/local/apache2; echo x >> /etc/passwd; touch /usr/gone; rm /usr/gone";
     ok(&lab, &format!("docker exec web sh -c '{script}'"));

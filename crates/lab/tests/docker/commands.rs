@@ -16,7 +16,7 @@ fn flags_of_ps_logs_exec_inspect_and_rm_work() {
     assert_eq!(ok("docker ps --all --last 1 --format '{{.Names}}'"), "two");
     assert_eq!(ok("docker ps --latest --quiet"), "two");
     assert!(ok("docker ps --size").contains("SIZE") && !ok("docker ps").contains("SIZE"));
-    assert_eq!(ok("docker logs --follow two"), "a\nb", "it ends when nothing more can come");
+    assert_eq!(ok("docker logs --follow two"), "a\nb", "following ends when the container has exited");
     let stamped = ok("docker logs --timestamps --tail 1 two");
     let (time, line) = stamped.split_once(' ').unwrap();
     assert!(time.starts_with("20") && time.ends_with('Z') && line == "b", "{stamped}");
@@ -58,7 +58,7 @@ fn builds_take_their_file_and_cpu_limits_from_flags() {
     ok(&format!("docker build --file app/other.dockerfile --iidfile id {share} -t app app"));
     let id = fs::read_to_string(lab.files().join("here/id")).unwrap();
     assert!(id.starts_with("sha256:") && ok("docker images --digests app").contains("sha256:"), "{id}");
-    assert_eq!(ok("docker run --rm app cat /quota /cores"), "40000\n0", "of the period that all have");
+    assert_eq!(ok("docker run --rm app cat /quota /cores"), "40000\n0", "the quota is scaled to the fixed period");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn output_formats_match_docker() {
     assert_eq!(ok("docker port web 80"), "127.0.0.1:8080");
     assert_eq!(ok("docker exec -e A=1 -w /srv -u 1000 web sh -c 'echo $A; pwd; id -u'"), "1\n/srv\n1000");
     ok("docker exec -d web sh -c 'sleep 0.3; touch /tmp/done'");
-    eventually(TIMEOUT, "what was left running went on", || shell(&lab, "docker exec web ls /tmp/done").run().code == 0);
+    eventually(TIMEOUT, "the detached command finished", || shell(&lab, "docker exec web ls /tmp/done").run().code == 0);
     ok("docker pause web");
     assert_eq!(ok("docker ps --format '{{.State}}'"), "paused");
     ok("docker unpause web");
@@ -178,7 +178,7 @@ fn flags_override_the_interval_of_an_images_check() {
     let health = || shell(&lab, "docker inspect -f '{{.State.Health.Status}}' c").run().assert_code(0).stdout.trim().to_owned();
     assert_eq!(health(), "healthy");
     shell(&lab, "docker exec c rm /ok").run().assert_code(0);
-    eventually(TIMEOUT, "it is found out before the hour is over", || health() == "unhealthy");
+    eventually(TIMEOUT, "the failure is detected before the image's interval", || health() == "unhealthy");
 }
 
 #[test]

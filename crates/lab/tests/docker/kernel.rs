@@ -153,7 +153,7 @@ fn exec_can_be_privileged_and_survives_a_detach() {
     terminal.send_keys("ab");
     let said = terminal.wait(0);
     assert!(said.contains("left the command, which runs on in web"), "{said}");
-    eventually(TIMEOUT, "what was left ran to its end", || shell(&lab, "docker exec web ls /gone-on").run().code == 0);
+    eventually(TIMEOUT, "the detached command finished", || shell(&lab, "docker exec web ls /gone-on").run().code == 0);
 }
 
 #[test]

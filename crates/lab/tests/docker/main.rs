@@ -1,7 +1,7 @@
 //! Tests Docker compatibility: command lines from READMEs run unchanged, and each flag has the same effect inside the container
 //! as in Docker.
 
-#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod archives;
 mod commands;

@@ -123,5 +123,5 @@ fn run(wanted: fn(usize) -> bool) {
         }
         shell(&lab, "docker rm -f $(docker ps -aq)").run();
     }
-    assert!(wrong.is_empty(), "{} of {} do not:\n{}", wrong.len(), lines().count(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} of {} failed:\n{}", wrong.len(), lines().count(), wrong.join("\n"));
 }

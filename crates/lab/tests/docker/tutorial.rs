@@ -99,6 +99,6 @@ fn the_tutorial_matches_the_real_output() {
     if std::env::var_os("ROOST_WRITE_DOCS").is_some() {
         fs::write(&path, now).unwrap();
     } else {
-        assert_eq!(normalise(&page), normalise(&now), "{PAGE} shows something else than the screen:\n{now}");
+        assert_eq!(normalise(&page), normalise(&now), "{PAGE} differs from the screen:\n{now}");
     }
 }

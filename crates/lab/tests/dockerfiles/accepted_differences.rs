@@ -49,7 +49,7 @@ impl Table {
             let cells: Vec<String> =
                 hidden.trim_matches('|').split('|').map(|text| parse_cell(&text.replace('\u{1}', "\\|"))).collect();
             let [cases, location, roost, buildah, reason] =
-                <[String; 5]>::try_from(cells).unwrap_or_else(|_| panic!("no row of five: {line}"));
+                <[String; 5]>::try_from(cells).unwrap_or_else(|_| panic!("the row does not have five cells: {line}"));
             assert!(!reason.is_empty(), "a difference without a reason: {line}");
             Row { cases: cases.split(',').map(|case| case.trim().to_owned()).collect(), location, roost, buildah, reason }
         };

@@ -54,7 +54,7 @@ fn evaluate(case: &Case, report: &Report, table: &mut Table) -> Vec<String> {
 fn print_rebuild_times(mut times: Vec<Duration>) {
     times.sort_unstable();
     if let (Some(middle), Some(longest)) = (times.get(times.len() / 2), times.last()) {
-        println!("second builds without a change: {middle:?} in the middle, {longest:?} at most, of {}", times.len());
+        println!("rebuilds without a change: {middle:?} median, {longest:?} at most, of {}", times.len());
     }
 }
 
@@ -81,5 +81,5 @@ fn images_match_those_of_buildah() {
     if chosen.is_none() && lab::is_long() {
         wrong.extend(table.unused_rows());
     }
-    assert!(wrong.is_empty(), "{} cases, and wrong in them:\n{}", cases.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} cases, with these failures:\n{}", cases.len(), wrong.join("\n"));
 }

@@ -115,7 +115,7 @@ impl CaseRun<'_> {
             self.report.problems.push(format!("expected exit code {} and {sentence:?}\n{ours}", refused.code));
         }
         if self.builders.digest(&self.case.name).is_some() {
-            self.report.problems.push("an image is left of what was refused".to_owned());
+            self.report.problems.push("a rejected build left an image".to_owned());
         }
         if theirs.code == 0 {
             self.record_difference("build", "refused", "built");
@@ -172,7 +172,7 @@ impl CaseRun<'_> {
         let out = self.builders.build_with_roost(&self.request(ROOST, (&self.case.file, name), &self.case.args)).assert_code(0);
         self.report.rebuild_time = Some(out.elapsed);
         if self.builders.digest(name) != before {
-            self.report.problems.push(format!("a second build without a change made another image\n{out}"));
+            self.report.problems.push(format!("a rebuild without a change produced a different image\n{out}"));
         }
     }
 

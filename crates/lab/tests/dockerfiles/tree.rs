@@ -113,7 +113,7 @@ impl Tree {
                 }
                 Entry::HardLink(path, to) => {
                     let number =
-                        *self.names.get(to).ok_or_else(|| format!("/{path} is another name of /{to}, which is not there"))?;
+                        *self.names.get(to).ok_or_else(|| format!("/{path} is a hard link to /{to}, which does not exist"))?;
                     self.insert(path, number, false)?;
                 }
                 Entry::Whiteout(_) | Entry::Opaque(_) => {}
@@ -137,7 +137,7 @@ impl Tree {
     fn ensure_dir(&mut self, path: &str) -> Result<(), String> {
         match self.get(path) {
             Some(Node { kind: Kind::Directory, .. }) => Ok(()),
-            Some(_) => Err(format!("/{path} is no folder, and a layer puts something into it")),
+            Some(_) => Err(format!("/{path} is not a directory, but a layer adds a file to it")),
             None => {
                 let node = Node { kind: Kind::Directory, mode: 0o755, owner: (0, 0), mtime: None, xattrs: BTreeMap::new() };
                 self.nodes.push(node);
@@ -187,7 +187,7 @@ fn parse_entry(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
         EntryType::Char => device('c', entry.header())?,
         EntryType::Block => device('b', entry.header())?,
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => hash_content(entry)?,
-        other => return Err(io::Error::other(format!("/{path} is an entry of the kind {other:?}"))),
+        other => return Err(io::Error::other(format!("/{path} has the unsupported entry type {other:?}"))),
     };
     let header = entry.header();
     let (mode, owner) = (header.mode()? & 0o7777, (header.uid()?, header.gid()?));
@@ -291,14 +291,14 @@ mod tests {
         let one = tree(&[&below, &[add("a", file("2")), Entry::HardLink("c".to_owned(), "a".to_owned())]]);
         assert_eq!((one.hard_links("a"), one.hard_links("b"), one.get("b")), (vec!["c"], vec![], Some(&file("1"))));
         let lost = Tree::default().apply(&[Entry::HardLink("b".to_owned(), "a".to_owned())]);
-        assert_eq!(lost.unwrap_err(), "/b is another name of /a, which is not there");
+        assert_eq!(lost.unwrap_err(), "/b is a hard link to /a, which does not exist");
     }
 
     #[test]
     fn an_entry_below_a_symlink_is_rejected() {
         let link = Node { kind: Kind::Link("/etc".to_owned()), ..file("") };
         let wrong = Tree::default().apply(&[add("a", link), add("a/x", file("1"))]);
-        assert_eq!(wrong.unwrap_err(), "/a is no folder, and a layer puts something into it");
+        assert_eq!(wrong.unwrap_err(), "/a is not a directory, but a layer adds a file to it");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Runs the commands on each documentation page and checks the pages' links. `CONTRIBUTING.md` explains the markers that control
 //! which commands run.
 
-#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod links;
 mod page;

@@ -339,7 +339,7 @@ fn downloads_are_verified_and_unpacked_only_on_request() {
     assert!(said.starts_with("oneonetartar") && said.contains("-rw-------"), "{said}");
     assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 5);
     let shop = shop.file("file.txt", "two");
-    assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 1, "what is fetched has changed");
+    assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 1, "the downloaded file has changed");
     let out = folder.build_fails(&lab, &["--no-cache"], 2);
     assert!(out.stderr.contains("Dockerfile line 2: ") && out.stderr.contains("is not what its checksum says"), "{out}");
     fs::remove_file(shop.0.join("file.txt")).unwrap();

@@ -563,7 +563,7 @@ fn cluster_images_are_pulled_by_name_from_any_server() {
     let digest = fixture.lab.json(&["image", "show", "team/tiny:1"])["digest"].as_str().unwrap().to_owned();
     let to = fixture.lab.files().join("out").display().to_string();
     let copied = || fixture.copy("s1", &[], &format!("docker://{REGISTRY}/team/tiny:1"), &format!("oci:{to}:1")).run().code == 0;
-    eventually(TIMEOUT, "the report says where it is", copied);
+    eventually(TIMEOUT, "the image's location is reported", copied);
     assert!(std::fs::read_to_string(PathBuf::from(&to).join("index.json")).unwrap().contains(&digest));
     // The digest survives an export and import, and also a pull and push with a login to the built-in registry.
     let archive = fixture.lab.files().join("out.tar").display().to_string();

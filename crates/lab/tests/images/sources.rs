@@ -186,7 +186,7 @@ fn another_server_fetches_only_missing_layers() {
     let rest = cost("second", "c2", true);
     assert!(rest < SHARED_LAYER_BYTES / 8, "{rest} bytes for one small layer");
     let nothing = cost("second", "c3", false);
-    assert!(nothing < SHARED_LAYER_BYTES / 8, "{nothing} bytes for what is there");
+    assert!(nothing < SHARED_LAYER_BYTES / 8, "{nothing} bytes for an image that is already present");
 }
 
 #[test]

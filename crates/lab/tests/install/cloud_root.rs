@@ -111,7 +111,7 @@ fn pull_by_host_name(machine: &Machine) {
     let before = processes();
     machine.sh(&format!("roost image pull --insecure {REGISTRY}/web:1"));
     assert_eq!(machine.sh(&format!("roost run --rm {REGISTRY}/web:1 -- /bin/cat /www/index.html")), "tiny");
-    assert_eq!(processes(), before, "a lookup has ended the agent or the manager");
+    assert_eq!(processes(), before, "a name lookup crashed the agent or the manager");
 }
 
 fn moosefs_volume(machine: &Machine) {

@@ -30,6 +30,6 @@ fn host_command(argv: &[&str]) -> TestCommand {
 #[track_caller]
 fn assert_printed(out: &Output, texts: &[&str]) {
     for text in texts {
-        assert!(out.stderr.contains(text) || out.stdout.contains(text), "without {text:?}\n{out}");
+        assert!(out.stderr.contains(text) || out.stdout.contains(text), "missing {text:?}\n{out}");
     }
 }

@@ -28,7 +28,7 @@ fn readiness_and_watchdog_depend_on_the_agent_and_not_the_manager() {
     let agent = lab.roost_process("s2", "agent").unwrap();
     assert!(!std::fs::read_to_string(format!("/proc/{}/environ", agent.pid)).unwrap().contains("NOTIFY_SOCKET"));
     agent.signal(Signal::SIGSTOP);
-    eventually(TIMEOUT, "the watchdog is not fed", || next() == "STATUS=the agent does not answer");
+    eventually(TIMEOUT, "watchdog notifications stop", || next() == "STATUS=the agent does not answer");
     agent.signal(Signal::SIGCONT);
-    eventually(TIMEOUT, "it is fed again", || next().starts_with("WATCHDOG=1\n"));
+    eventually(TIMEOUT, "watchdog notifications resume", || next().starts_with("WATCHDOG=1\n"));
 }

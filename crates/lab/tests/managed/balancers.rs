@@ -68,11 +68,11 @@ fn check_backend_updates(lab: &Lab) {
     }
     let a = lab.container("a").address.unwrap();
     ok(lab, &format!("pubservice site {a}:9000"));
-    eventually(TIMEOUT, "what was registered is a backend too", || pages(lab, URL, 30).len() == 4);
+    eventually(TIMEOUT, "the registered address becomes a backend", || pages(lab, URL, 30).len() == 4);
     ok(lab, "delpubservice site");
-    eventually(TIMEOUT, "it is none any more", || pages(lab, URL, 30).len() == 3);
+    eventually(TIMEOUT, "the registered address is removed", || pages(lab, URL, 30).len() == 3);
     ok(lab, &format!("addbackends lb dead:{a}:81"));
-    eventually(TIMEOUT, "the dead one is out", || ok(lab, "listlbs").stdout.contains("3/4"));
+    eventually(TIMEOUT, "the dead backend is marked down", || ok(lab, "listlbs").stdout.contains("3/4"));
     let picture = lab.roost(&["why", "lb"]).assert_code(1).stdout;
     assert!(picture.lines().any(|line| line.contains("backend dead:") && line.ends_with("first broken hop")), "{picture}");
     ok(lab, "delbackends lb dead");
@@ -154,8 +154,8 @@ fn check_failover(lab: &Lab) {
     assert_eq!((curl(lab, URL).as_str(), home.as_str() != "s1"), ("a", true));
     lab.sandbox(&["kill", home.as_str()]).run().assert_code(0);
     let lost = base::env::instant();
-    eventually(TIMEOUT, "it is back elsewhere", || curl(lab, &format!("--connect-timeout 0.2 {URL}")) == "a");
+    eventually(TIMEOUT, "the load balancer runs on another server", || curl(lab, &format!("--connect-timeout 0.2 {URL}")) == "a");
     println!("back {:?} after its server died", lost.elapsed());
     ok(lab, "dellb free");
-    eventually(TIMEOUT, "nothing of it is left", || ok(lab, "listjobs -q").text() == "web");
+    eventually(TIMEOUT, "the load balancer's job is deleted", || ok(lab, "listjobs -q").text() == "web");
 }

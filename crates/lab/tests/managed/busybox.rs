@@ -69,13 +69,13 @@ fn a_balancer_with_a_floating_ip_changes_its_backends_and_reloads() {
 }
 
 #[test]
-#[ignore = "long: the whole life of a database, with crashes, restores and a promotion"]
+#[ignore = "long: the whole lifecycle of a database, with crashes, restores and a promotion"]
 fn mariadb_keeps_its_data() {
     check_lifecycle(&busybox_cluster(3, &["mariadb"]), "mysql");
 }
 
 #[test]
-#[ignore = "long: the whole life of a database, with crashes, restores and a promotion"]
+#[ignore = "long: the whole lifecycle of a database, with crashes, restores and a promotion"]
 fn postgresql_keeps_its_data() {
     check_lifecycle(&busybox_cluster(3, &["postgresql"]), "postgresql");
 }

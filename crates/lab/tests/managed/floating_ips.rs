@@ -44,8 +44,8 @@ fn a_floating_ip_has_one_holder_through_server_failures() {
         ok(lab, "listvips -q -f state=up -f holder=s2").text() == "vip1" && holders(lab, ADDRESS) == ["s2"]
     });
     lab.command_on("s2", &["down", "-y"]).run().assert_code(0);
-    eventually(TIMEOUT, "the address has gone with Roost", || holders(lab, ADDRESS) == ["s3"]);
-    eventually(TIMEOUT, "the list says so", || ok(lab, "listvips").stdout.contains("degraded"));
+    eventually(TIMEOUT, "`roost down` releases the address", || holders(lab, ADDRESS) == ["s3"]);
+    eventually(TIMEOUT, "the list shows the degraded state", || ok(lab, "listvips").stdout.contains("degraded"));
 }
 
 fn check_failover(lab: &Lab) {
@@ -62,7 +62,7 @@ fn check_failover(lab: &Lab) {
             now == [holder]
         });
         let answers = ping.stdout().matches("ttl=").count();
-        eventually(TIMEOUT, "the client is answered", || ping.stdout().matches("ttl=").count() > answers + 1);
+        eventually(TIMEOUT, "the client gets replies", || ping.stdout().matches("ttl=").count() > answers + 1);
     }
     ping.signal(Signal::SIGINT);
     let times: Vec<f64> = ping

@@ -1,6 +1,6 @@
 //! Tests of managed services, using real HAProxy, Nginx, MariaDB, PostgreSQL and keepalived.
 
-#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod acme;
 mod apps;

@@ -65,7 +65,7 @@ fn a_job_follows_its_tag_and_does_not_retry_what_was_rolled_back() {
 
     release("bad");
     let digest = |image: &str| lab.json(&["image", "show", image])["digest"].as_str().unwrap().to_owned();
-    eventually(TIMEOUT, "it is pulled", || digest(WEB) == digest("bad"));
+    eventually(TIMEOUT, "the new digest is pulled", || digest(WEB) == digest("bad"));
     let asked = |method: &str| registry.stdout().matches(&format!("\"{method} /v2/team/web/manifests/")).count();
     let (heads, gets) = (asked("HEAD"), asked("GET"));
 
@@ -84,7 +84,7 @@ fn a_job_follows_its_tag_and_does_not_retry_what_was_rolled_back() {
     add("pinned", &format!("one@{}", digest("one")));
     fails(&lab, "job set pinned --follow", 2, "no tag to follow");
 
-    eventually(TIMEOUT, "the registry is asked again", || asked("HEAD") > heads + 2);
+    eventually(TIMEOUT, "the registry is polled again", || asked("HEAD") > heads + 2);
     assert_eq!(
         (asked("GET"), lab.job("web").spec.revision),
         (gets, 4),

@@ -52,9 +52,9 @@ fn an_external_router_reaches_only_the_networks_that_peer_with_it() {
         let url = format!("http://{}/", address(container));
         eventually(TIMEOUT, &format!("{container} is reached from outside\n{}", router.stderr()), || lab.curl(&url).code == 0);
     }
-    assert_ne!(lab.curl(&format!("http://{}/", address("shut1"))).code, 0, "nobody has told the router of it");
+    assert_ne!(lab.curl(&format!("http://{}/", address("shut1"))).code, 0, "this network is not announced to the router");
     let told = || lab.exec_on("s1", &["ip", "route", "show", "203.0.113.0/24"]).run().stdout;
-    eventually(TIMEOUT, "servers learn what the router leads to", || told().contains(&own.to_string()));
+    eventually(TIMEOUT, "servers learn the router's routes", || told().contains(&own.to_string()));
     // Containers in other networks cannot bypass isolation through the router or the server's own address.
     let other = address("open2");
     run_httpd(&lab, "s1:alone", &[]);
@@ -64,14 +64,14 @@ fn an_external_router_reaches_only_the_networks_that_peer_with_it() {
     let bird = || lab.processes("s1").into_iter().find(|process| process.argv.first().is_some_and(|name| name == "bird"));
     let former = bird().unwrap();
     former.signal(nix::sys::signal::Signal::SIGKILL);
-    eventually(TIMEOUT, "another one tells the routes", || bird().is_some_and(|now| now.pid != former.pid));
+    eventually(TIMEOUT, "BIRD is restarted", || bird().is_some_and(|now| now.pid != former.pid));
     assert_connected(&lab, "open", &members("open")[..2]);
     lab.ok(&["rm", "-f", "open1", "open2", "shut1", "shut2", "alone"]);
     lab.ok(&["network", "delete", "open", "shut"]);
     for (server, before) in lab.servers().iter().zip(&before) {
         before.assert_no_leaks(&lab, server, TIMEOUT);
         let routes = lab.exec_on(server, &["ip", "route", "show", "proto", "bird"]).run().assert_code(0).stdout;
-        assert_eq!(routes, "", "routes of others stay on {server}");
+        assert_eq!(routes, "", "BGP routes remain on {server}");
     }
 }
 

@@ -67,7 +67,7 @@ fn containers_stay_connected_after_a_partition_reboot_and_rejoin() {
     assert_eq!(lab.container("vxlan2").leases, before, "it keeps its address");
     let last = TYPES.map(|network| format!("{network}3"));
     lab.ok(&[&["rm", "-f"][..], &last.each_ref().map(String::as_str)].concat());
-    eventually(TIMEOUT, "they are gone", || lab.containers().len() == 2 * TYPES.len());
+    eventually(TIMEOUT, "the containers are removed", || lab.containers().len() == 2 * TYPES.len());
     lab.command_on("s3", &["leave", "-y"]).run().assert_code(0);
     let token = lab.ok(&["token", "create"]).text().to_owned();
     lab.command_on("s3", &["join", &token, "--name", "s3"]).run().assert_code(0);
@@ -86,7 +86,7 @@ fn networks_are_created_joined_left_and_deleted_while_containers_run() {
     let pids = || ["a", "b", "c"].map(|name| lab.container(name).pid);
     let before = pids();
     assert!(reaches(&lab, "b", "10.9.0.50") && reaches(&lab, "b", "db") && reaches(&lab, "b", "a"));
-    assert!(!reaches(&lab, "c", "10.9.0.50"), "a stranger reaches it");
+    assert!(!reaches(&lab, "c", "10.9.0.50"), "a container of another network reaches it");
     assert_eq!(lab.curl(&format!("http://{}:8080/", lab.address("s1"))).assert_code(0).stdout, "tiny\n", "a published port");
     lab.ok(&["network", "connect", "--ip", "10.9.0.60", "--alias", "sea", "blue", "c"]);
     assert!(reaches(&lab, "c", "10.9.0.50") && reaches(&lab, "a", "10.9.0.60") && reaches(&lab, "a", "sea"));
@@ -96,14 +96,14 @@ fn networks_are_created_joined_left_and_deleted_while_containers_run() {
     check_invalid_input(&lab);
     lab.ok(&["network", "disconnect", "blue", "c"]);
     assert!(!reaches(&lab, "c", "10.9.0.50") && !reaches(&lab, "a", "10.9.0.60"));
-    assert_eq!(pids(), before, "nobody was started again");
+    assert_eq!(pids(), before, "no container was restarted");
     let world = lab.roost(&["exec", "b", "ping", "-c", "1", "-W", "2", "10.200.0.1"]);
     assert!(world.code == 0 || world.stderr.contains("permission"), "{world}");
     lab.ok(&["rm", "-f", "a", "b", "c"]);
-    eventually(TIMEOUT, "they are gone", || lab.containers().is_empty());
+    eventually(TIMEOUT, "the containers are removed", || lab.containers().is_empty());
     lab.ok(&["delnetwork", "blue", "home"]);
     for server in lab.servers() {
-        eventually(TIMEOUT, "nothing is left of them", || {
+        eventually(TIMEOUT, "the networks' interfaces are removed", || {
             let links = lab.exec_on(&server, &["ip", "-br", "link"]).run().assert_code(0).stdout;
             !links.lines().any(|line| ["rn", "rt", "rx"].iter().any(|own| line.starts_with(own)))
         });
@@ -137,7 +137,7 @@ fn check_invalid_input(lab: &Lab) {
     let listed = lab.ok(&["listnetworks"]).stdout;
     let first = listed.lines().nth(1).unwrap();
     assert!(first.starts_with("default") && first.contains("vxlan") && first.contains("no"), "{listed}");
-    assert_eq!(listed.lines().count(), 4, "nothing was made: {listed}");
+    assert_eq!(listed.lines().count(), 4, "nothing was created: {listed}");
 }
 
 #[test]
@@ -173,6 +173,6 @@ fn network_check_finds_the_broken_hop() {
         found.code == 1 && found.stdout.contains("link") && found.stdout.contains("agent")
     });
     lab.sandbox(&["heal", "s2"]).run().assert_code(0);
-    eventually(TIMEOUT, "all is well again", || check(&[]).code == 0);
+    eventually(TIMEOUT, "the check passes again", || check(&[]).code == 0);
     lab.fails(&["network", "check", "a", "nobody"], 3);
 }

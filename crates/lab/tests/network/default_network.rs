@@ -47,7 +47,7 @@ fn check_network_type(network: &str) -> [[usize; 3]; 2] {
     let address = lab.container("two").address.unwrap().to_string();
     let outside = lab.exec_on(OUTSIDE, &["hostname", "-I"]).run().assert_code(0).stdout;
     let log = lab.roost(&["exec", "one", "ping", "-c", "1", "-W", "2", outside.split_whitespace().next().unwrap()]);
-    assert_eq!(log.code, 0, "the world is there");
+    assert_eq!(log.code, 0, "external hosts are reachable");
     assert_eq!(lab.roost(&["network", "check"]).code, 0);
     for port in ["7443", "7444"] {
         let gateway = address.rsplit_once('.').unwrap().0.to_owned() + ".1";
@@ -71,12 +71,12 @@ fn the_default_network_can_be_encrypted() {
 fn the_default_network_can_be_routed() {
     let [between, client] = check_network_type("routed");
     assert!(between[0] > 0 && between[1..] == [0, 0], "between containers: {between:?}");
-    assert!(client[1] > 3 && client[2] == 0, "from a client, whose address has to find back: {client:?}");
+    assert!(client[1] > 3 && client[2] == 0, "from a client, whose replies must return through the tunnel: {client:?}");
 }
 
 #[test]
 fn the_default_network_can_use_bgp() {
     let [between, client] = check_network_type("bgp");
     assert!(between[0] > 0 && between[1..] == [0, 0], "between containers: {between:?}");
-    assert!(client[1] > 3 && client[2] == 0, "from a client, whose address has to find back: {client:?}");
+    assert!(client[1] > 3 && client[2] == 0, "from a client, whose replies must return through the tunnel: {client:?}");
 }

@@ -50,12 +50,12 @@ fn encrypted_traffic_is_unreadable_between_servers() {
     ["safe2", "open2"].iter().for_each(|to| drop(lab.ok(&["exec", to, "--", "/bin/sh", "-c", &write_secret_script()])));
     let (is_read, encrypted) = capture_fetch(&lab, ["safe1", "safe2"]);
     assert!(!is_read && encrypted >= 10, "{encrypted} encrypted frames");
-    assert!(capture_fetch(&lab, ["open1", "open2"]).0, "who listens would hear it");
+    assert!(capture_fetch(&lab, ["open1", "open2"]).0, "the capture sees unencrypted traffic");
     assert_eq!(lab.roost(&["network", "check", "safe1", "safe2"]).code, 0);
     let carrier = || lab.roost_process("s2", "wireguard");
     if let Some(former) = carrier() {
         former.signal(Signal::SIGKILL);
-        eventually(TIMEOUT, "another carries the link", || carrier().is_some_and(|now| now != former));
+        eventually(TIMEOUT, "the WireGuard process is restarted", || carrier().is_some_and(|now| now != former));
         assert_connected(&lab, "safe", &members("safe"));
     }
     let all: Vec<String> = ["safe", "open"].iter().flat_map(|network| members(network)).collect();
@@ -80,5 +80,5 @@ fn a_closed_port_of_encrypted_links_is_found() {
     let found = lab.roost(&["network", "check", "safe1", "safe2"]);
     assert!(found.code == 1 && found.stdout.contains("udp") && found.stdout.contains("51820"), "{found}");
     on_s2("nft delete table ip fw");
-    eventually(TIMEOUT, "all is well again", || lab.roost(&["network", "check", "safe1", "safe2"]).code == 0);
+    eventually(TIMEOUT, "the check passes again", || lab.roost(&["network", "check", "safe1", "safe2"]).code == 0);
 }

@@ -49,7 +49,7 @@ fn containers_reach_each_other_on_every_type_and_other_networks_by_rules() {
     }
     lab.ok(&["rule", "add", "allow", "vxlan", "routed", "80"]);
     eventually(TIMEOUT, "the port is open", || connects(&lab, "vxlan1", far("routed")));
-    assert!(!pings(&lab, "vxlan1", far("routed")) && !connects(&lab, "routed1", far("vxlan")), "more than the rule says");
+    assert!(!pings(&lab, "vxlan1", far("routed")) && !connects(&lab, "routed1", far("vxlan")), "more than the rule allows");
     lab.ok(&["network", "join", "routed", "bgp2"]);
     eventually(TIMEOUT, "a second interface answers", || connects(&lab, "vxlan1", address(&lab, "bgp2", "routed")));
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
@@ -73,7 +73,7 @@ fn the_default_network_can_have_ipv6() {
     let (one, other) = (address(&lab, "one", "default"), address(&lab, "other", "blue"));
     assert!(!connects(&lab, "far", other) && !connects(&lab, "other", one), "without a rule");
     lab.ok(&["rule", "add", "allow", "default", "blue"]);
-    eventually(TIMEOUT, "the rule holds", || connects(&lab, "one", other));
+    eventually(TIMEOUT, "the rule takes effect", || connects(&lab, "one", other));
     assert!(!connects(&lab, "other", one), "against the rule");
     shell(&lab, "s1", "ip link delete roost-vx; ip link delete roost0");
     eventually(TIMEOUT, "interfaces are repaired", || pings(&lab, "one", "far"));
@@ -116,7 +116,7 @@ fn the_server_keeps_its_default_route_and_containers_use_it() {
     eventually(TIMEOUT, "the server has a default route", has_route);
     lab.ok(&["network", "create", "--type", "bridge", "--ipv6", "--subnet", "fd00:9::/64", "--subnet", "10.9.0.0/24", "six"]);
     run_httpd(&lab, "web", &["--network", "six", "--ip", "10.9.0.5"]);
-    eventually(TIMEOUT, "the world answers", || pings(&lab, "web", "2001:db8:7::1"));
+    eventually(TIMEOUT, "an external host responds", || pings(&lab, "web", "2001:db8:7::1"));
     assert!(has_route());
     assert!(lab.ok(&["network", "show", "six"]).stdout.contains("fd00:9::/64"));
     assert_eq!(lab.ok(&["inspect", "-f", "{{.NetworkSettings.Networks.six.GlobalIPv6Address}}", "web"]).text(), "fd00:9::a09:5");

@@ -1,6 +1,6 @@
 //! Tests container networking: traffic across servers, published ports, and preservation of the client's address.
 
-#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod bgp;
 mod custom_networks;
@@ -119,7 +119,7 @@ fn a_jobs_port_is_on_every_server_and_routes_to_every_instance() {
         let out = lab.ok(&["logs", instance]);
         let log = out.stdout + &out.stderr;
         let peers: std::collections::BTreeSet<&str> = log.split(['[', ' ', '\n']).filter(|word| word.contains(&client)).collect();
-        assert!(!peers.is_empty(), "{instance} was asked by {client}: {log}");
+        assert!(!peers.is_empty(), "{instance} has no request from {client}: {log}");
         assert!(!log.contains("10.0.") || log.lines().all(|line| !line.contains(":10.0.")), "{log}");
     }
     lab.ok(&["deljob", "web"]);
@@ -184,7 +184,7 @@ fn ports_in_use_on_the_server_are_rejected(lab: &Lab) {
     let _web = lab.exec_on("s2", &["/bin/busybox", "httpd", "-f", "-p", "9100"]).start();
     let bind = "use Socket; socket(S, PF_INET, SOCK_DGRAM, 0); bind(S, sockaddr_in(9100, INADDR_ANY)) or die; print qq(bound\n); sleep 600";
     let udp = lab.exec_on("s2", &["perl", "-e", &format!("$| = 1; {bind}")]).start();
-    eventually(TIMEOUT, "another has the same port of UDP", || udp.stdout() == "bound\n");
+    eventually(TIMEOUT, "another program has bound the same UDP port", || udp.stdout() == "bound\n");
     let page = || lab.exec_on(OUTSIDE, &["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "http://10.200.0.2:9100/"]).run();
     eventually(TIMEOUT, "the server's own program answers", || page().text() == "404");
     let before = lab.containers();

@@ -67,7 +67,7 @@ fn a_relay_need_not_be_in_the_network_and_finds_its_peers_after_a_restart() {
     let saved = || std::fs::read_to_string(lab.server_dir("s1").join("lib/wireguard/roost-wg.endpoints")).unwrap_or_default();
     eventually(TIMEOUT, "the relay has saved both endpoints", || saved().matches("10.200.0.254").count() == 2);
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
-    assert!(!reaches("s2"), "there is a way beside the relay");
+    assert!(!reaches("s2"), "there is a path that bypasses the relay");
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
     eventually(TIMEOUT, "s2 reaches s3 again", || reaches("s2"));
 }

@@ -54,7 +54,7 @@ fn only_allowed_networks_connect_on_any_server() {
                 pings(&lab, &client, &server) && connects(&lab, &client, &server, "80")
             });
         }
-        assert!(!connects(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which was not said");
+        assert!(!connects(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which no rule allows");
     }
 }
 
@@ -71,16 +71,16 @@ fn a_rule_can_cover_one_port_and_deny_overrides_allow() {
     assert!(connects(&lab, "vxlan1", &to, "80"), "answers come back");
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
     assert!(check().assert_code(1).to_string().contains("rule vxlan-routed denies it"));
-    eventually(TIMEOUT, "it is not any more", || !connects(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "the port is closed", || !connects(&lab, "vxlan1", &to, "80"));
     lab.ok(&["rule", "delete", "vxlan-routed"]);
-    eventually(TIMEOUT, "it is again", || connects(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "the port is open again", || connects(&lab, "vxlan1", &to, "80"));
     let rules = lab.ok(&["rule", "list"]).stdout;
     assert!(
         rules.lines().any(|line| line.split_whitespace().eq(["vxlan-routed-80", "allow", "vxlan", "routed", "80"])),
         "{rules}"
     );
     lab.ok(&["rule", "delete", "vxlan-routed-80"]);
-    eventually(TIMEOUT, "all is as before", || !connects(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "the port is closed without a rule", || !connects(&lab, "vxlan1", &to, "80"));
     lab.ok(&["network", "add", "safe", "--type", "wireguard"]);
     lab.ok(&["network", "add", "empty"]);
     lab.ok(&["rule", "add", "allow", "empty", "vxlan"]);

@@ -19,7 +19,7 @@ fn a_container_gets_a_static_address_and_keeps_its_files() {
     lab.ok(&["ip", "set", "web", "10.0.1.50"]);
     let seen = inside("ip address; cat /etc/hosts");
     assert!(seen.contains("10.0.1.50/24") && seen.contains("10.0.1.50\tweb") && !seen.contains(&format!("{old}/")), "{seen}");
-    eventually(TIMEOUT, "its port leads to the new address", || page() == "kept\n");
+    eventually(TIMEOUT, "the published port routes to the new address", || page() == "kept\n");
     let pid = lab.container("web").pid;
     lab.ok(&["ip", "set", "web", "10.9.0.50", "--network", "blue"]);
     lab.ok(&["setip", "client", "10.9.0.60"]);

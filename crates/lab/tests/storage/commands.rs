@@ -95,8 +95,8 @@ fn scheduled_snapshots_are_taken_and_expire(lab: &Lab) {
     ok(lab, "volume set data --snapshot-every 1s --snapshot-expire 1s");
     ok(lab, "snapshot schedule app --every 1s --expire 1s --volumes");
     let scheduled = |name| snapshots(lab, name).into_iter().find(|one| one.contains("auto-"));
-    for (name, first) in ["data", "a"].map(|name| (name, eventually_some(TIMEOUT, "one is taken", || scheduled(name)))) {
-        eventually(TIMEOUT, "it is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
+    for (name, first) in ["data", "a"].map(|name| (name, eventually_some(TIMEOUT, "a snapshot is taken", || scheduled(name)))) {
+        eventually(TIMEOUT, "the snapshot is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
     }
     // Each snapshot freezes the container briefly, and `exec` must wait for that instead of failing.
     let snapshotting = lab.command(&crate::words("snapshot app during --volumes")).start();

@@ -70,10 +70,10 @@ impl Fixture {
     /// Waits until the writer is writing and a server other than the manager has a fresh copy. Returns the volume's holder.
     fn wait_until_copied(&self) -> String {
         let since = now();
-        eventually(TIMEOUT, "it writes", || self.runs().last().unwrap().last > since);
+        eventually(TIMEOUT, "the writer is writing", || self.runs().last().unwrap().last > since);
         let holder = self.holder();
         let line = format!("volume set data --copy-on {}", if holder == "s2" { "s3" } else { "s2" });
-        eventually(TIMEOUT, "it is copied", || {
+        eventually(TIMEOUT, "the volume is copied", || {
             self.lab.roost(&words(&line)).code == 0 && self.lab.roost(&words("volume copies data")).code == 0
         });
         holder
@@ -81,7 +81,7 @@ impl Fixture {
 
     /// Waits for a run that started after `since`, and returns the previous run and that one.
     fn wait_for_takeover(&self, since: f64) -> [WriterRun; 2] {
-        eventually_some(TIMEOUT, "it runs again", || self.runs().last_chunk().copied().filter(|[_, next]| next.began > since))
+        eventually_some(TIMEOUT, "the writer runs again", || self.runs().last_chunk().copied().filter(|[_, next]| next.began > since))
     }
 }
 
@@ -101,7 +101,7 @@ fn a_copy_takes_over_from_a_holder_that_is_killed() {
         assert!(old.last - new.found <= 60.0 && (!lab::is_long() || new.began - killed <= fixture.lease + 10.0));
         assert_eq!(tree::describe(&volume_dir(lab, &fixture.holder(), "data").join("fixed")), files);
         fixture.fault("start", &holder);
-        let lost = eventually_some(TIMEOUT, "its data is set aside", || snapshots(lab, "data").pop());
+        let lost = eventually_some(TIMEOUT, "the old holder's data is kept as a snapshot", || snapshots(lab, "data").pop());
         let lost = format!("data@lost-{}", lost.strip_prefix(&format!("{holder}:lost-")).unwrap());
         ok(lab, &format!("volume clone {lost} rescued"));
         let times = fs::read_to_string(volume_dir(lab, &holder, "rescued").join("times")).unwrap();
@@ -119,7 +119,7 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     // keeps promising not to take over.
     let (manager, paused) = (lab.roost_process("s1", "manager").unwrap(), now());
     manager.signal(Signal::SIGSTOP);
-    eventually(TIMEOUT, "it writes beyond its lease", || fixture.runs().last().unwrap().last > paused + fixture.lease + 1.0);
+    eventually(TIMEOUT, "the writer continues past one lease period", || fixture.runs().last().unwrap().last > paused + fixture.lease + 1.0);
     let stopped: Vec<_> = lab
         .processes(&holder)
         .into_iter()
@@ -129,7 +129,7 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     stopped.iter().for_each(|process| process.signal(Signal::SIGSTOP));
     let since = now();
     manager.signal(Signal::SIGCONT);
-    let command = eventually_some(TIMEOUT, "why says how to accept the loss", || {
+    let command = eventually_some(TIMEOUT, "`why` shows how to accept the loss", || {
         Some(lab.roost(&["why", "db"]).stdout.split_once("to accept that loss: roost ")?.1.trim().to_owned())
     });
     assert_eq!(fixture.holder(), holder);
@@ -139,7 +139,7 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     eprintln!("the last write came {:.1} s after SIGSTOP", old.last - since);
     assert!(old.last <= since + fixture.lease + 0.5);
     stopped.iter().for_each(|process| process.try_signal(Signal::SIGCONT));
-    eventually(TIMEOUT, "its data is set aside", || !snapshots(lab, "data").is_empty());
+    eventually(TIMEOUT, "the old holder's data is kept as a snapshot", || !snapshots(lab, "data").is_empty());
     fixture.runs();
 }
 

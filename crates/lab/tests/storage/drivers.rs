@@ -136,7 +136,7 @@ fn a_vanished_pool_never_becomes_an_empty_volume(lab: &Lab) {
     ok(lab, "stop c");
     shell_on(lab, "s2", "mv volumes/.store/q/pool.img away; umount -l volumes/.store/q/trees");
     ok(lab, "start c --detach");
-    eventually(TIMEOUT, "it says why it waits", || lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open"));
+    eventually(TIMEOUT, "`why` reports the missing pool file", || lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open"));
     fails(lab, "volume snapshot q", 1, "pool.img");
     shell_on(lab, "s2", "mv away volumes/.store/q/pool.img");
     eventually(TIMEOUT, "it runs with its data", || lab.roost(&["exec", "c", "ls", "/q"]).stdout == "a\nb\n");
@@ -161,7 +161,7 @@ fn a_full_disk_leaves_no_partial_volume() {
     fails(&lab, "volume snapshot here", 1, "the disk is nearly full");
     fails(&lab, "volume clone here twin", 1, "the disk is nearly full");
     fails(&lab, "volume move far s1", 7, "the disk is nearly full");
-    eventually(TIMEOUT, "the room is free again", || free() == before);
+    eventually(TIMEOUT, "the space is free again", || free() == before);
     assert_eq!((ok(&lab, "volume ls -q").text(), snapshots(&lab, "here").len()), ("far\nhere\npool", 0));
     assert_eq!(script(&lab, "exec s2:far", "wc -c </d/f").trim(), (13 << 20).to_string());
     shell_on(

@@ -58,7 +58,7 @@ fn assert_counter_advances(lab: &Lab) {
     let told =
         || fs::read_to_string(lab.files().join("count")).unwrap_or_default().lines().flat_map(str::parse).collect::<Vec<u64>>();
     let before = told().len();
-    eventually(TIMEOUT, "it counts", || told().len() > before);
+    eventually(TIMEOUT, "the counter advances", || told().len() > before);
     assert!(told().is_sorted_by(|one, next| one < next), "{:?}", told());
 }
 
@@ -105,7 +105,7 @@ fn a_move_ends_with_one_holder_and_all_writes_after_any_fault() {
         move_with_fault(&lab, servers, point);
         ok(&lab, &format!("volume move data {to}"));
         assert_counter_advances(&lab);
-        eventually(TIMEOUT, "the source gives the name up", || !volume_dir(&lab, from, "data").exists());
+        eventually(TIMEOUT, "the source no longer has the volume", || !volume_dir(&lab, from, "data").exists());
         assert!(is_counter_running(&lab, to) && !is_counter_running(&lab, from), "{point:?}");
         assert_eq!(tree::describe(&fixed(to)), files, "{point:?}");
         servers.reverse();

@@ -40,7 +40,7 @@ fn lines_reach_the_journal_under_dockers_names_and_a_broken_journal_stops_nothin
     lab.fails(&words("run -d --log-driver journald --log-opt tag={{.Nope}} tiny sleep 1"), 2);
     ok(lab, "addjob tiny 1 --name web --log-driver journald --log-opt tag=app-{{.Name}} -- /bin/sleep 600");
     log_from_container(lab, "echo early; echo early");
-    eventually(TIMEOUT, "its own log", || ok(lab, "logs web/1").stdout == "early\nearly\n");
+    eventually(TIMEOUT, "the container's own log has the lines", || ok(lab, "logs web/1").stdout == "early\nearly\n");
     let journald = start_journald(lab);
     assert_eq!(entries(lab, "first")[0]["MESSAGE"], "the journal missed 2 lines, see: roost logs");
     log_from_container(lab, "echo bad >&2; head -c 20000 /dev/zero | tr '\\0' x; echo");
@@ -48,7 +48,7 @@ fn lines_reach_the_journal_under_dockers_names_and_a_broken_journal_stops_nothin
     journald.signal(Signal::SIGSTOP);
     // Write more than the pipe and the journal's socket can buffer.
     log_from_container(lab, "seq 30000");
-    eventually(TIMEOUT, "its own log is whole", || ok(lab, "logs --tail 1 web/1").text() == "30000");
+    eventually(TIMEOUT, "the container's own log is complete", || ok(lab, "logs --tail 1 web/1").text() == "30000");
     journald.signal(Signal::SIGKILL);
     eventually(TIMEOUT, "the end of journald", || !journald.is_alive());
     start_journald(lab);

@@ -59,7 +59,7 @@ fn put(lab: &Lab, path: &str, spec: &Value) {
 fn kill(lab: &Lab, server: &str, part: &str) {
     let process = eventually_some(TIMEOUT, part, || lab.roost_process(server, part));
     process.signal(Signal::SIGKILL);
-    eventually(TIMEOUT, "its end", || !process.is_alive());
+    eventually(TIMEOUT, "the process exits", || !process.is_alive());
 }
 
 fn restart_manager(lab: &Lab) {

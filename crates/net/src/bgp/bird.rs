@@ -41,8 +41,8 @@ impl Bird {
         if is_known && is_there {
             return Ok(0);
         }
-        fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory).map_err(failed("make a place for bird"))?;
-        write(&path, config).map_err(failed("write what bird is told"))?;
+        fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory).map_err(failed("create the directory for bird"))?;
+        write(&path, config).map_err(failed("write the configuration of bird"))?;
         // An unchanged configuration means that BIRD died. Restart it gracefully, so that its routes stay until the peers have
         // announced theirs again.
         let applied = if is_there { self.send_command("configure") } else { self.start(is_known) };
@@ -73,8 +73,8 @@ impl Bird {
     }
 
     fn send_command(&self, command: &str) -> Result<()> {
-        let mut stream = self.connect().map_err(failed("speak with bird"))?;
-        let mut lines = BufReader::new(stream.try_clone().map_err(failed("speak with bird"))?).lines();
+        let mut stream = self.connect().map_err(failed("communicate with bird"))?;
+        let mut lines = BufReader::new(stream.try_clone().map_err(failed("communicate with bird"))?).lines();
         let mut answer = || -> io::Result<String> {
             let mut said = Vec::new();
             for line in lines.by_ref() {
@@ -92,7 +92,7 @@ impl Bird {
             writeln!(stream, "{command}")?;
             answer()
         };
-        let said = exchange().map_err(failed("speak with bird"))?;
+        let said = exchange().map_err(failed("communicate with bird"))?;
         if is_error_reply(&said) { Err(Error::BadRoutes(said)) } else { Ok(()) }
     }
 
@@ -105,7 +105,7 @@ impl Bird {
             .args(["-c", CONFIG_FILE, "-s", SOCKET_FILE, "-P", PID_FILE])
             .args(graceful.then_some("-R"));
         if let Ok(Some(user)) = User::from_name(USER) {
-            chown(&self.directory, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(failed("make a place for bird"))?;
+            chown(&self.directory, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(failed("create the directory for bird"))?;
             command.args(["-u", USER, "-g", USER]);
         }
         let ended = command.stdin(Stdio::null()).stdout(Stdio::null()).output().map_err(|source| match source.kind() {

@@ -56,7 +56,7 @@ fn problem_message(dropper: &DropChain, bridge: &str, port: u16) -> String {
     let DropChain { family, table, chain, hook } = dropper;
     let remedy = match hook.as_str() {
         "forward" => {
-            format!("accept what comes in by or goes out of {bridge} there, or containers reach nobody beyond this server")
+            format!("accept what comes in by or goes out of {bridge} there, or containers reach nothing beyond this server")
         }
         _ => format!("accept UDP port {port} from the other servers and port 53 from {bridge} there"),
     };
@@ -78,7 +78,7 @@ mod tests {
             {"chain": {"family": "inet", "table": "fw", "name": "out", "hook": "output", "policy": "drop"}}]}"#;
         let found: Vec<_> = drop_chains(listing).iter().map(|dropper| problem_message(dropper, "roost0", 4789)).collect();
         insta::assert_snapshot!(found.join("\n"), @r"
-        the host's firewall drops by default in table ip filter, chain FORWARD: accept what comes in by or goes out of roost0 there, or containers reach nobody beyond this server
+        the host's firewall drops by default in table ip filter, chain FORWARD: accept what comes in by or goes out of roost0 there, or containers reach nothing beyond this server
         the host's firewall drops by default in table inet fw, chain in: accept UDP port 4789 from the other servers and port 53 from roost0 there
         ");
         assert_eq!(drop_chains("not json"), []);

@@ -71,7 +71,7 @@ impl Netfilter {
         if ports.is_empty() {
             return Ok(0);
         }
-        let failed = |e| Error::kernel("forget flows that lead nowhere", e);
+        let failed = |e| Error::kernel("delete stale UDP flows", e);
         // Kernels before 5.8 cannot filter, so fall back to listing all flows.
         let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
         let mut count = 0;

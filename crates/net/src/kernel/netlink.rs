@@ -108,7 +108,7 @@ impl Connection {
         let mut refused = None;
         let mut answered = 0;
         while answered < open.len() {
-            for (sequence, payload) in self.receive().map_err(|e| Error::kernel("hear from the kernel", e))? {
+            for (sequence, payload) in self.receive().map_err(|e| Error::kernel("receive from the kernel", e))? {
                 let Some((what, forgiven)) = open.get(sequence.wrapping_sub(first) as usize) else { continue };
                 let Ok(NetlinkPayload::Error(answer)) = payload else { continue };
                 answered += 1;

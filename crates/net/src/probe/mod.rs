@@ -53,7 +53,7 @@ fn run_probe(trial: &ProbeKind) -> Result<Outcome> {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(Outcome::Silent),
         // A router on the path reported the host as unreachable.
         Err(error) if error.raw_os_error() == Some(libc::EHOSTUNREACH) => Ok(Outcome::Silent),
-        Err(error) => Err(Error::kernel("try it", error)),
+        Err(error) => Err(Error::kernel("send the probe", error)),
     }
 }
 

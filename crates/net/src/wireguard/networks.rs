@@ -168,6 +168,6 @@ mod tests {
     #[test]
     fn there_is_none_without_an_encrypted_network() {
         assert_eq!(link(&dataplane(&[Segment { beyond: Uplink::Nowhere, ..segment(7, &[]) }]), 1500), None);
-        assert!(link(&dataplane(&[segment(7, &[])]), 1500).unwrap().peers.is_empty(), "the first server of one");
+        assert!(link(&dataplane(&[segment(7, &[])]), 1500).unwrap().peers.is_empty(), "the network's first server has no peers");
     }
 }

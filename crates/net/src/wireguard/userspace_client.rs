@@ -74,7 +74,7 @@ impl Processes {
             stream.read_to_string(&mut answer)?;
             Ok(serde_json::from_str(&answer)?)
         };
-        let failed = |error: io::Error| Error::kernel(format!("speak with the process of link {link}"), error);
+        let failed = |error: io::Error| Error::kernel(format!("communicate with the process of link {link}"), error);
         asked().and_then(|answer| answer.map_err(io::Error::other)).map_err(failed)
     }
 

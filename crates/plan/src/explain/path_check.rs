@@ -105,7 +105,7 @@ impl<'a> PathEnd<'a> {
                 (Hop::Udp, message, format!("UDP port {PORT}"))
             }
             NetworkType::Bgp => {
-                (Hop::Route, format!("{} was told of no route to {}", from.name, far.name), format!("TCP port {BGP_PORT}"))
+                (Hop::Route, format!("{} has learnt no route to {}", from.name, far.name), format!("TCP port {BGP_PORT}"))
             }
             NetworkType::Bridge | NetworkType::Vxlan | NetworkType::Routed => return None,
         };
@@ -115,7 +115,7 @@ impl<'a> PathEnd<'a> {
             hop,
             message,
             hint: format!(
-                "let {port} through between {} and {}, both ways; see what these servers say: roost server show {}",
+                "let {port} through between {} and {}, both ways; see what these servers report: roost server show {}",
                 from.address, far.address, from.name
             ),
             proves: true,
@@ -195,7 +195,7 @@ impl<'a> PathEnd<'a> {
         if network.is_some_and(|network| network.kind == NetworkType::Bridge && network.lan.is_none())
             && self.server.name != to.server.name
         {
-            let message = format!("their network is a bridge on each server, and leads from {} to no other", self.server.name);
+            let message = format!("their network is a bridge on each server, and does not connect {} to other servers", self.server.name);
             let hint = "join them in a network of another type: roost network add <network>".to_owned();
             let known = check.view(Some((Hop::Route, message, hint)));
             return Some(PathCheck { known: Some(known), ..check });
@@ -210,7 +210,7 @@ impl<'a> PathEnd<'a> {
             hop: Hop::Container,
             message: format!("packets of {} do not arrive at {} ({address})", self.name, to.name),
             hint: format!(
-                "see whether it runs, and what its server says: roost why {}, roost server show {}",
+                "see whether it runs, and what its server reports: roost why {}, roost server show {}",
                 to.name, to.server.name
             ),
             proves: true,
@@ -219,8 +219,8 @@ impl<'a> PathEnd<'a> {
         Some(check.step(Step {
             attempt: ConnectivityProbe { from: Some(own.id), what: resolve },
             hop: Hop::Dns,
-            message: format!("{} is not told where {name} is", self.name),
-            hint: format!("only what is healthy has a name: roost show {}", to.name),
+            message: format!("{} cannot resolve {name}", self.name),
+            hint: format!("only healthy containers have a DNS name: roost show {}", to.name),
             proves: false,
         }))
     }

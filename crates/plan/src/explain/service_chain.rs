@@ -241,7 +241,7 @@ impl ChainBuilder<'_> {
         let is_open = rule::allowing(self.state, "default", name.as_str())
             .iter()
             .any(|rule| rule.port.is_none_or(|port| port == at.port()));
-        (!is_open).then(|| format!("no rule leads into network {name}: roost rule add allow default {name} {}", at.port()))
+        (!is_open).then(|| format!("no rule allows connections into network {name}: roost rule add allow default {name} {}", at.port()))
     }
 
     fn unknown_name_fault(&self, member: &Member) -> Option<String> {

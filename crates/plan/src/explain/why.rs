@@ -189,12 +189,12 @@ fn explain_placed(view: &ClusterView<'_>, display: &str, one: &Placement) -> Exp
     let report = view.report(one);
     let state = match (view.observe(one), report) {
         (ObservedState::NoServer, _) => format!("was on {server}, which is no longer in the cluster"),
-        (ObservedState::Lost, _) => format!("is on {server}, which is lost: nobody knows how it is"),
+        (ObservedState::Lost, _) => format!("is on {server}, which is lost: its state is unknown"),
         (ObservedState::Serving, _) => format!("runs on {server} at {address}, healthy"),
         (ObservedState::Unhealthy, _) => format!("runs on {server} at {address}, unhealthy"),
         (ObservedState::Ended | ObservedState::Completed, Some(report)) => format!("{} on {server}", describe_exit(report)),
         (_, Some(report)) => format!("{} on {server} at {address}", describe_phase(report)),
-        (_, None) => format!("is placed on {server} at {address}, and its agent has not begun it yet"),
+        (_, None) => format!("is placed on {server} at {address}, and its agent has not started it yet"),
     };
     let mut facts = vec![format!("placed {} ago: {}", view.now.since(one.placed), one.reason)];
     facts.extend(report.and_then(|report| report.message.clone()));
@@ -227,7 +227,7 @@ fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
     match seen.liveness {
         Liveness::Lost => Some(format!("{server} is lost")),
         Liveness::AgentAway => Some(format!("{server}: its agent is silent, its machine answers; nothing is moved for a while")),
-        Liveness::Unknown => Some(format!("{server} has not been heard of since the control plane started")),
+        Liveness::Unknown => Some(format!("{server} has not reported since the control plane started")),
         Liveness::Alive => seen.spec.draining.then(|| format!("{server} is draining")),
     }
 }
@@ -236,7 +236,7 @@ fn server_fact(view: &ClusterView<'_>, server: &Name) -> Option<String> {
 fn describe_other_instance(view: &ClusterView<'_>, other: &Placement) -> String {
     let what = match (other.wanted, view.observe(other)) {
         (Wanted::Run, ObservedState::Lost) => "stays planned until there is another place for it",
-        (Wanted::Run, _) => "runs until its replacement serves",
+        (Wanted::Run, _) => "runs until its replacement is ready",
         (Wanted::Drain, _) => "is out of names and routes and waits for its last connections",
         (Wanted::Stop, _) => "is being stopped and removed",
     };
@@ -352,14 +352,14 @@ fn explain_container(view: &ClusterView<'_>, spec: &ContainerSpec, one: Option<&
     }
     let has_copies = |name| view.state.volumes.get(name).is_some_and(|volume| volume.replication.is_some());
     if moved && !spec.template.volumes().any(has_copies) {
-        why.facts.push(format!("{name} is a container of its own: it keeps its place and its files, and is not moved by itself"));
+        why.facts.push(format!("{name} is a standalone container: it keeps its place and its files, and is not moved by itself"));
         let lost = view.server(&one.server).is_some_and(|server| server.liveness == Liveness::Lost);
         why.fix = Some(match lost {
             true if crate::resource::db::has_replica(view.state, name) => {
                 format!("start {} again, or make sure that it is off and use the replica: roost db promote {name}", one.server)
             }
             true => format!("start {} again: {name} comes back with it, and with its files", one.server),
-            false => format!("make it a job, which is, once it is stopped: roost stop {name} && roost job add {name} 1"),
+            false => format!("stop it and turn it into a job, which can move: roost stop {name} && roost job add {name} 1"),
         });
         why.fix = crate::resource::proxy::instances::removal_hint(view.state, name).or(why.fix);
     }
@@ -375,12 +375,12 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
     let state = match (seen.liveness, seen.spec.draining) {
         (Liveness::Alive, false) => "is up".to_owned(),
         (Liveness::Alive, true) => format!("is draining: {} still there", format_instance_count(host.instances)),
-        (Liveness::Lost, _) => "is lost: nothing was heard of it, and its instances are replaced elsewhere".to_owned(),
+        (Liveness::Lost, _) => "is lost: it does not respond, and its instances are replaced elsewhere".to_owned(),
         (Liveness::AgentAway, _) => {
             "has a silent agent on a machine that answers: it keeps what it has and gets nothing new".to_owned()
         }
         (Liveness::Unknown, _) => {
-            "has not been heard of since the control plane started: nothing is decided about it yet".to_owned()
+            "has not reported since the control plane started: nothing is decided about it yet".to_owned()
         }
     };
     let facts = &seen.spec.facts;
@@ -390,7 +390,7 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
         format!("{} of {} cores reserved", api::Cpu(host.reserved.cpu), facts.cpu),
     ];
     if lone > 0 && seen.spec.draining {
-        lines.push(format!("{lone} of them are containers of their own, which a drain does not move"));
+        lines.push(format!("{lone} of them are standalone containers, which a drain does not move"));
     }
     lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
     let fix = seen.spec.draining.then(|| format!("roost server undrain {name}"));

@@ -182,7 +182,7 @@ pub fn validate_attachments(state: &ClusterState, workload: Owner<'_>, template:
         return Err(Error::usage(format!("{name} has no network of its own, and joins none: leave out --network none or host")));
     }
     if let (Owner::Job(name), NetworkMode::Attached, false) = (workload, template.network, template.publish.is_empty()) {
-        let error = format!("ports of job {name} lead to it on every server, which takes the cluster's network too");
+        let error = format!("job {name} publishes its ports on every server, which requires the cluster's network too");
         return Err(Error::usage(error).hint("add --network default"));
     }
     if all.len() > Attachment::MAX_PER_POD {
@@ -212,7 +212,7 @@ pub fn validate_attachments(state: &ClusterState, workload: Owner<'_>, template:
 fn unknown_network_error(state: &ClusterState, name: &Name) -> Error {
     let known = state.records.of_kind(Kind::Network).map(|record| record.name.as_str());
     Error::not_found(format!("no network {name}"))
-        .hint(format!("make it first: roost network add {name}"))
+        .hint(format!("create it first: roost network add {name}"))
         .suggest(name.as_str(), known)
 }
 
@@ -235,7 +235,7 @@ fn validate_address(
         let error = Error::usage(format!("address {address} is outside the subnet {subnet} of network {name}"));
         let near = network.subnet.filter(|subnet| subnet.contains(&address)).and_then(|_| network.server_subnet(0));
         return Err(near.map_or(error, |part| {
-            Error::usage(format!("address {address} is nobody's: containers of network {name} have those of {part}"))
+            Error::usage(format!("address {address} cannot be assigned: containers of network {name} get addresses in {part}"))
         }));
     };
     if let Some(lan) = &network.lan {

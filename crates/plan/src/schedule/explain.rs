@@ -99,7 +99,7 @@ fn describe(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
     match count.reason {
         Reason::Unschedulable(Unschedulable::Lost) => "lost".to_owned(),
         Reason::Unschedulable(Unschedulable::Away) => "agent away".to_owned(),
-        Reason::Unschedulable(Unschedulable::Unknown) => "not heard of yet".to_owned(),
+        Reason::Unschedulable(Unschedulable::Unknown) => "no report yet".to_owned(),
         Reason::Unschedulable(Unschedulable::Draining) => "draining".to_owned(),
         Reason::NotListed => "not among the servers asked for".to_owned(),
         Reason::Platform(unmet, own) => unmet.mismatch(own),
@@ -114,7 +114,7 @@ fn describe(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
             let group = view.request.rules.group.as_ref().map_or("", |group| group.as_str());
             format!("group {group} is on {}", hosts[anchor].spec.name)
         }
-        Reason::Avoid(enemy) => format!("{enemy} is there, which {} must not meet", view.request.name),
+        Reason::Avoid(enemy) => format!("{enemy} is there, which {} must avoid", view.request.name),
         Reason::PerServer(most) => format!("at most {most} per server"),
         Reason::Port(ports) => taken_port(view, &count.servers, ports),
         Reason::AddressOutside => format!("address {} is not one of its subnet's", asked_address(view)),

@@ -116,7 +116,7 @@ fn an_unready_instance_leaves_dns_and_routes_but_is_not_replaced() {
 fn a_host_name_resolves_to_the_server_of_its_ready_container() {
     let mut world = three_servers("container blog server=s2 port=80 host=blog.example\njob web 1 port=8080\nlook");
     let hosts = |world: &World| name_table(&world.state).hosts["blog.example"].clone();
-    assert!(hosts(&world).is_empty(), "known, and not there yet");
+    assert!(hosts(&world).is_empty(), "the name is listed, but has no address yet");
     world.run("settle");
     let std::net::IpAddr::V4(address) = world.state.servers["s2"].address else { panic!("s2 has another kind of address") };
     assert_eq!(hosts(&world), [address]);

@@ -38,18 +38,18 @@ fn every_reason_is_counted() {
     world.run("drain s4\nlose s5\naway s6\nunknown s7");
     world.run("job a 1 cpu=3 memory=14G\nsettle\njob b 1 require=disk:ssd memory=9G\njob c 1 on=s4\njob d 9 per=1 strategy=spread\nsettle");
     insta::assert_snapshot!(world.show(), @r#"
-    a/1 waits: 2 servers: not enough memory (largest free: 12G on s2; each instance asks for 14G); 1: not enough cpu (largest free: 2 on s3; each instance asks for 3); 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    b/1 waits: 2 servers: without label disk=ssd; 1: not enough memory (largest free: 8G on s1; each instance asks for 9G); 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    c/1 waits: 3 servers: not among the servers asked for; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
+    a/1 waits: 2 servers: not enough memory (largest free: 12G on s2; each instance asks for 14G); 1: not enough cpu (largest free: 2 on s3; each instance asks for 3); 1: draining; 1: lost; 1: agent away; 1: no report yet
+    b/1 waits: 2 servers: without label disk=ssd; 1: not enough memory (largest free: 8G on s1; each instance asks for 9G); 1: draining; 1: lost; 1: agent away; 1: no report yet
+    c/1 waits: 3 servers: not among the servers asked for; 1: draining; 1: lost; 1: agent away; 1: no report yet
     d/1 #1 s1 r1 Run Running
     d/2 #2 s2 r1 Run Running
     d/3 #3 s3 r1 Run Running
-    d/4 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    d/5 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    d/6 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    d/7 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    d/8 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
-    d/9 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: not heard of yet
+    d/4 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
+    d/5 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
+    d/6 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
+    d/7 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
+    d/8 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
+    d/9 waits: 3 servers: at most 1 per server; 1: draining; 1: lost; 1: agent away; 1: no report yet
     "#);
 }
 
@@ -73,7 +73,7 @@ fn avoid_rules_and_groups_are_explained() {
     db/3 #3 s3 r1 Run Running
     one/1 #4 s1 r1 Run Running
     two/1 waits: 2 servers: group g is on s1; 1: not enough memory (largest free: 8G on s1; each instance asks for 9G)
-    web/1 waits: 3 servers: db is there, which web must not meet
+    web/1 waits: 3 servers: db is there, which web must avoid
     "#);
 }
 
@@ -156,14 +156,14 @@ fn answers_to_why() {
     error: c1 is a container, not a job: it has no instance c1/2
 
     ? c1
-    c1 is on s2, which is lost: nobody knows how it is
+    c1 is on s2, which is lost: its state is unknown
       placed 5m ago: the server asked for
       s2 is lost
-      c1 is a container of its own: it keeps its place and its files, and is not moved by itself
+      c1 is a standalone container: it keeps its place and its files, and is not moved by itself
     fix: start s2 again: c1 comes back with it, and with its files
 
     ? s2
-    s2 is lost: nothing was heard of it, and its instances are replaced elsewhere
+    s2 is lost: it does not respond, and its instances are replaced elsewhere
       1 instance placed
       0B of 12G reserved
       0 of 4 cores reserved
@@ -188,7 +188,7 @@ fn answers_to_why() {
     ? web/1
     web/1 is starting on s1 at 10.0.1.8
       placed 300ms ago: fewest of the job, 1
-      instance 6 on s3 at 10.0.3.7 (revision 1) runs until its replacement serves
+      instance 6 on s3 at 10.0.3.7 (revision 1) runs until its replacement is ready
       an upgrade from revision 1 to 2 is under way
 
     ? s3

@@ -85,7 +85,7 @@ fn an_image_is_replicated_once_enough_servers_report_it() {
     let copied = |world: &World| is_replicated(&world.state, &world.state.images["web"]);
     let mut world = servers(4);
     add_image(&mut world, "web", 1);
-    assert!(!copied(&world), "nobody has reported it");
+    assert!(!copied(&world), "no server has reported it");
     for (server, done) in [("s1", false), ("s2", false), ("s3", true)] {
         report_images(&mut world, server, FREE, &["web"]);
         assert_eq!(copied(&world), done, "{server}");
@@ -158,7 +158,7 @@ fn a_lost_copy_is_replaced_when_only_one_is_left() {
     for server in ["s1", "s4", "s5"] {
         world.state.liveness.insert(name(server), Liveness::Lost);
     }
-    assert_eq!(next(&world), None, "nobody is left to give it");
+    assert_eq!(next(&world), None, "no live server has the image");
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn check_converged(world: &World) -> Result<(), String> {
         let revision = crate::effective_revision(job, Some(plan));
         let done = plan.completed.iter().filter(|done| done.revision == revision).count();
         if world.ready_count(name.as_str()) + plan.waiting.len() + done < job.count as usize && !hopeless {
-            return Err(format!("{name}: slots are neither answered nor waiting"));
+            return Err(format!("{name}: slots are neither ready nor waiting"));
         }
         let group = job.placement.group.is_some();
         if let Some(server) =

@@ -231,7 +231,7 @@ fn a_placement_does_not_visit_every_server() {
         looks as f64 / placed as f64
     };
     let (small, large) = (per_placement(100), per_placement(10_000));
-    assert!(large < 20.0 && large <= small * 2.0, "{small:.1} looks per placement among 100 servers, {large:.1} among 10,000");
+    assert!(large < 20.0 && large <= small * 2.0, "{small:.1} visits per placement among 100 servers, {large:.1} among 10,000");
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn instances_of_one_proposal_carry_its_time() {
     let plan = proposal.jobs[0].1.as_ref().unwrap();
     assert!(
         plan.placements.iter().all(|one| one.placed == world.state.jobs["web"].created),
-        "a clock set back makes nobody a predecessor"
+        "a clock that is set back must not make an instance seem older than its job"
     );
     assert_eq!(proposal.jobs[0].0, name("web"));
 }

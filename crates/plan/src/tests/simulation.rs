@@ -464,7 +464,7 @@ impl World {
                 _ => {}
             }
         }
-        panic!("it does not come to rest:\n{}", show(&self.state));
+        panic!("the cluster does not converge:\n{}", show(&self.state));
     }
 
     /// Clears all injected faults. Instances that have completed stay completed.

@@ -22,7 +22,7 @@ const MAX_DEPTH: usize = 32;
 
 /// An error in variable expansion.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
-#[allow(missing_docs, reason = "each is its sentence")]
+#[allow(missing_docs, reason = "each variant is described by its message")]
 pub enum ExpandError {
     #[error("{text} has an open {quote}: close it, or write {escape}{quote} if it is meant")]
     OpenQuote { text: String, quote: char, escape: char },

@@ -106,23 +106,23 @@ fn systems() {
 fn invalid_recipes_are_rejected() {
     for (text, expected) in [
         ("", "recipe: it has no FROM: begin with FROM and an image, or FROM scratch"),
-        ("START x\nFROM y", "recipe line 1: START stands before FROM: write FROM and an image above it"),
-        ("LIMIT pids 1\nFROM y", "recipe line 1: LIMIT stands before FROM: write FROM and an image above it"),
-        ("FROM x\nFROM y", "recipe line 2: a recipe has one FROM, and another stands in line 1: remove one"),
+        ("START x\nFROM y", "recipe line 1: START comes before FROM: write FROM and an image above it"),
+        ("LIMIT pids 1\nFROM y", "recipe line 1: LIMIT comes before FROM: write FROM and an image above it"),
+        ("FROM x\nFROM y", "recipe line 2: a recipe has one FROM, and there is another in line 1: remove one"),
         ("FROM x AS y", "recipe line 1: a recipe has no stages: remove AS and the name"),
         ("FROM x\nSTRAT y", "recipe line 2: unknown instruction STRAT: did you mean START?"),
         (
             "FROM x\nWORKDIR /y",
             "recipe line 2: unknown instruction WORKDIR: there are CHECK, COPY, ENV, FROM, LIMIT, NEEDS, PORT, RUN, SERVICE, START, TYPE, VOLUME",
         ),
-        ("FROM x\nCMD y", "recipe line 2: a recipe does not say CMD: write START"),
-        ("FROM x\nexpose 80", "recipe line 2: a recipe does not say expose: write PORT"),
-        ("FROM x\nSTART a\nSTART b", "recipe line 3: START stands here a second time, first in line 2: remove one"),
+        ("FROM x\nCMD y", "recipe line 2: a recipe does not support CMD: write START"),
+        ("FROM x\nexpose 80", "recipe line 2: a recipe does not support expose: write PORT"),
+        ("FROM x\nSTART a\nSTART b", "recipe line 3: START appears a second time, first in line 2: remove one"),
         (
             "FROM x\nPORT 70000",
             "recipe line 2: 70000 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
         ),
-        ("FROM x\nPORT", "recipe line 2: PORT says nothing: write PORT 80, or PORT 53/udp"),
+        ("FROM x\nPORT", "recipe line 2: PORT needs an argument: write PORT 80, or PORT 53/udp"),
         (
             "FROM x\nCHECK tcp",
             "recipe line 2: CHECK tcp is not understood: write CHECK tcp 80, CHECK http /path or CHECK command program",
@@ -134,7 +134,7 @@ fn invalid_recipes_are_rejected() {
         ("FROM x\nCHECK htp /path", "recipe line 2: CHECK htp is unknown: did you mean http?"),
         (
             "FROM x\nCHECK http /path",
-            "recipe line 2: CHECK http /path does not say which port, and there is no PORT: write CHECK http 8080 /path",
+            "recipe line 2: CHECK http /path does not name a port, and there is no PORT: write CHECK http 8080 /path",
         ),
         (
             "FROM x\nSERVICE mysql",
@@ -146,7 +146,7 @@ fn invalid_recipes_are_rejected() {
         ),
         (
             "FROM x\nSERVICE a 1\nSERVICE a 2",
-            "recipe line 3: the service a stands here a second time: give this port another name",
+            "recipe line 3: the service a appears a second time: give this port another name",
         ),
         ("FROM x\nLIMIT memory lots", "recipe line 2: \"lots\" is not a size: write a number and K, M, G or T, as in 512M"),
         (
@@ -158,8 +158,8 @@ fn invalid_recipes_are_rejected() {
             "FROM x\nLIMIT pids 0",
             "recipe line 2: LIMIT pids 0 is not understood: write LIMIT memory 512M, LIMIT cpu 0.5 or LIMIT pids 100",
         ),
-        ("FROM x\nLIMIT cpu 1\nLIMIT cpu 2", "recipe line 3: the limit cpu stands here a second time: remove one"),
-        ("FROM x\nNEEDS", "recipe line 2: NEEDS says nothing: write NEEDS mysql"),
+        ("FROM x\nLIMIT cpu 1\nLIMIT cpu 2", "recipe line 3: the limit cpu appears a second time: remove one"),
+        ("FROM x\nNEEDS", "recipe line 2: NEEDS needs an argument: write NEEDS mysql"),
         ("FROM x\nTYPE vm", "recipe line 2: TYPE vm is unknown: there are app, system"),
     ] {
         assert_eq!(error_message(text), expected, "{text}");

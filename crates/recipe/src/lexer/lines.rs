@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(error_message("# escape=x\n"), "Dockerfile line 1: escape=x is not possible: write escape=\\ or escape=`");
         assert_eq!(
             error_message("# syntax=a\n# syntax=b\n"),
-            "Dockerfile line 2: the directive syntax stands here a second time: remove one"
+            "Dockerfile line 2: the directive syntax appears a second time: remove one"
         );
     }
 
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn binary_and_oversized_files_are_rejected() {
-        assert_eq!(error_message("FROM x\nRUN a\0b"), "Dockerfile line 2: a NUL byte stands here, which no text has");
+        assert_eq!(error_message("FROM x\nRUN a\0b"), "Dockerfile line 2: the line contains a NUL byte, which is not allowed");
         assert_eq!(error_message(&"#\n".repeat(600_000)), "Dockerfile: it has 1200000 bytes, and a file may have 1048576");
     }
 }

@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(read(&["--from=a", "--from=b"]).unwrap_err(), "COPY has --from twice: remove one");
         assert_eq!(
             Flags::parse("USER", &["--x".to_owned()], &[]).unwrap_err().to_string(),
-            "USER has no flags, but --x stands here"
+            "USER has no flags, but --x was given"
         );
     }
 }

@@ -293,16 +293,16 @@ mod tests {
         let says = |text: &str| parse_literal(text).unwrap_err();
         assert_eq!(
             says("type=ssh"),
-            "--mount=type=ssh hands on somebody's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build"
+            "--mount=type=ssh forwards the user's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build"
         );
         assert_eq!(says("type=cach,target=/x"), "--mount=type cach is unknown: did you mean cache?");
         assert_eq!(says("targt=/x"), "--mount has no key targt: did you mean target?");
         assert_eq!(says("type=tmpfs,target=/x,id=y"), "--mount=type=tmpfs does not take id");
-        assert_eq!(says("type=secret"), "--mount=type=secret does not say which: add id=…");
+        assert_eq!(says("type=secret"), "--mount=type=secret does not name a secret: add id=…");
         assert_eq!(says("type=secret,id=a,source=b"), "--mount=type=secret has id and source, which mean the same: remove one");
         assert_eq!(
             says("target=/x,from=$y"),
-            "--mount=from=$y depends on a variable, which decides too late: write FROM $y AS name above, and use the name"
+            "--mount=from=$y depends on a variable, which is expanded too late: write FROM $y AS name above, and use the name"
         );
         assert_eq!(says("target=/x,from="), "--mount=from is empty: name a stage or an image");
         assert_eq!(says("target=/x,target=/y"), "--mount has target twice: remove one");

@@ -19,16 +19,16 @@ fn words() {
             "Dockerfile line 3: unknown instruction &&: there are ADD, ARG, CMD, COPY, ENTRYPOINT, ENV, EXPOSE, FROM, HEALTHCHECK, LABEL, MAINTAINER, ONBUILD, RUN, SHELL, STOPSIGNAL, USER, VOLUME, WORKDIR",
         ),
         ("FROM x\n\u{8}RG", "Dockerfile line 2: unknown instruction \\u{8}RG: did you mean ARG?"),
-        ("FROM x\nRUN", "Dockerfile line 2: RUN says nothing: write RUN and a command"),
-        ("FROM x\nRUN --network=none", "Dockerfile line 2: RUN says nothing: write RUN and a command"),
-        ("FROM x\nRUN []", "Dockerfile line 2: RUN says nothing: write RUN [\"program\", \"word\"]"),
-        ("FROM x\nRUN [\"\"]", "Dockerfile line 2: RUN says nothing: write RUN [\"program\", \"word\"]"),
-        ("FROM x\nRUN \\\n# c\n", "Dockerfile line 2: RUN says nothing: write RUN and a command"),
+        ("FROM x\nRUN", "Dockerfile line 2: RUN needs an argument: write RUN and a command"),
+        ("FROM x\nRUN --network=none", "Dockerfile line 2: RUN needs an argument: write RUN and a command"),
+        ("FROM x\nRUN []", "Dockerfile line 2: RUN needs an argument: write RUN [\"program\", \"word\"]"),
+        ("FROM x\nRUN [\"\"]", "Dockerfile line 2: RUN needs an argument: write RUN [\"program\", \"word\"]"),
+        ("FROM x\nRUN \\\n# c\n", "Dockerfile line 2: RUN needs an argument: write RUN and a command"),
         (
             "FROM x\nCMD [\"a\", 1]",
-            "Dockerfile line 2: the JSON list holds 1, which is no text: write each word in double quotes",
+            "Dockerfile line 2: the JSON list holds 1, which is not a string: write each word in double quotes",
         ),
-        ("FROM x\nENV", "Dockerfile line 2: ENV says nothing: write ENV NAME=value"),
+        ("FROM x\nENV", "Dockerfile line 2: ENV needs an argument: write ENV NAME=value"),
         ("FROM x\nENV A", "Dockerfile line 2: ENV A has no value: write ENV NAME=value"),
         (
             "FROM x\nENV A=b C",
@@ -36,9 +36,9 @@ fn words() {
         ),
         ("FROM x\nLABEL =b", "Dockerfile line 2: LABEL =b has no name: write it before the ="),
         ("FROM x\nARG =b", "Dockerfile line 2: ARG =b has no name: write it before the ="),
-        ("FROM x\nARG", "Dockerfile line 2: ARG says nothing: write ARG name, or ARG name=default"),
-        ("FROM x\nUSER", "Dockerfile line 2: USER says nothing: write USER name, USER 1000 or USER 1000:1000"),
-        ("FROM x\nVOLUME []", "Dockerfile line 2: VOLUME says nothing: write VOLUME /var/lib/data"),
+        ("FROM x\nARG", "Dockerfile line 2: ARG needs an argument: write ARG name, or ARG name=default"),
+        ("FROM x\nUSER", "Dockerfile line 2: USER needs an argument: write USER name, USER 1000 or USER 1000:1000"),
+        ("FROM x\nVOLUME []", "Dockerfile line 2: VOLUME needs an argument: write VOLUME /var/lib/data"),
         ("FROM x\nSHELL bash -c", "Dockerfile line 2: SHELL takes a JSON list only: write SHELL [\"/bin/bash\", \"-c\"]"),
         ("FROM x\nRUN <<EOF\na", "Dockerfile line 2: the heredoc EOF never ends: write EOF alone on a line below it"),
     ]);
@@ -55,14 +55,14 @@ fn flags() {
             "FROM x\nRUN --security=insecure a",
             "Dockerfile line 2: --security=insecure would give a build rights over the server, which Roost does not do: remove it",
         ),
-        ("FROM x\nUSER --x me", "Dockerfile line 2: USER has no flags, but --x stands here"),
+        ("FROM x\nUSER --x me", "Dockerfile line 2: USER has no flags, but --x was given"),
         (
             "FROM x\nRUN --mount=type=ssh git clone x",
-            "Dockerfile line 2: --mount=type=ssh hands on somebody's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build",
+            "Dockerfile line 2: --mount=type=ssh forwards the user's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build",
         ),
         (
             "FROM x\nARG t=ssh\nRUN --mount=type=$t,id=default x",
-            "Dockerfile line 3: --mount=type=ssh hands on somebody's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build",
+            "Dockerfile line 3: --mount=type=ssh forwards the user's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build",
         ),
         ("FROM x\nRUN --mount=type=bind,target=/ x", "Dockerfile line 2: --mount cannot be at / itself: write target=/…"),
         (
@@ -93,15 +93,15 @@ fn ports_signals_checks() {
         ("FROM x\nHEALTHCHECK curl", "Dockerfile line 2: HEALTHCHECK curl is unknown: there are CMD, NONE"),
         (
             "FROM x\nHEALTHCHECK CMD",
-            "Dockerfile line 2: HEALTHCHECK CMD says nothing: write HEALTHCHECK CMD and a command, or HEALTHCHECK NONE",
+            "Dockerfile line 2: HEALTHCHECK CMD needs an argument: write HEALTHCHECK CMD and a command, or HEALTHCHECK NONE",
         ),
         (
             "FROM x\nHEALTHCHECK CMD []",
-            "Dockerfile line 2: HEALTHCHECK CMD says nothing: write HEALTHCHECK CMD and a command, or HEALTHCHECK NONE",
+            "Dockerfile line 2: HEALTHCHECK CMD needs an argument: write HEALTHCHECK CMD and a command, or HEALTHCHECK NONE",
         ),
         (
             "FROM x\nHEALTHCHECK NONE x",
-            "Dockerfile line 2: HEALTHCHECK NONE stands alone, but x follows: remove it, or write HEALTHCHECK CMD x",
+            "Dockerfile line 2: HEALTHCHECK NONE takes no arguments, but x follows: remove it, or write HEALTHCHECK CMD x",
         ),
         (
             "FROM x\nHEALTHCHECK --interval=5 CMD x",
@@ -117,11 +117,11 @@ fn ports_signals_checks() {
         ),
         (
             "FROM x\nONBUILD FROM y",
-            "Dockerfile line 2: the ONBUILD trigger \"FROM y\" cannot be used: FROM is not possible in one",
+            "Dockerfile line 2: the ONBUILD trigger \"FROM y\" cannot be used: FROM is not allowed after ONBUILD",
         ),
         (
             "FROM x\nONBUILD ONBUILD RUN a",
-            "Dockerfile line 2: the ONBUILD trigger \"ONBUILD RUN a\" cannot be used: ONBUILD is not possible in one",
+            "Dockerfile line 2: the ONBUILD trigger \"ONBUILD RUN a\" cannot be used: ONBUILD is not allowed after ONBUILD",
         ),
         (
             "FROM x\nONBUILD RUNN a",
@@ -134,7 +134,7 @@ fn ports_signals_checks() {
 fn files() {
     assert_rejected(&[
         ("FROM x\nCOPY a", "Dockerfile line 2: COPY a has no destination: write COPY source destination"),
-        ("FROM x\nCOPY", "Dockerfile line 2: COPY says nothing: write a source and a destination"),
+        ("FROM x\nCOPY", "Dockerfile line 2: COPY needs an argument: write a source and a destination"),
         ("FROM x\nCOPY a b /c", "Dockerfile line 2: COPY has several sources, and /c may be a file: write /c/"),
         ("FROM x\nENV d=/c\nADD a b $d", "Dockerfile line 3: ADD has several sources, and /c may be a file: write /c/"),
         (
@@ -199,9 +199,9 @@ fn stages() {
         ("ARG a\n", "Dockerfile: it has no FROM: begin with FROM and an image, or FROM scratch"),
         (
             "ARG a\nRUN x\nFROM y",
-            "Dockerfile line 2: RUN stands before the first FROM, where only ARG may: write FROM and an image above it",
+            "Dockerfile line 2: RUN comes before the first FROM, where only ARG is allowed: write FROM and an image above it",
         ),
-        ("FROM", "Dockerfile line 1: FROM says nothing: write FROM debian, or FROM debian AS build"),
+        ("FROM", "Dockerfile line 1: FROM needs an argument: write FROM debian, or FROM debian AS build"),
         ("FROM a b", "Dockerfile line 1: FROM a b is not understood: write FROM image, or FROM image AS name"),
         (
             "FROM a AS 1",
@@ -211,7 +211,7 @@ fn stages() {
             "FROM a AS scratch",
             "Dockerfile line 1: a stage cannot be called scratch, which means no base at all: give it another name",
         ),
-        ("FROM a AS x\nFROM b AS X", "Dockerfile line 2: the stage x stands in line 1 already: give this one another name"),
+        ("FROM a AS x\nFROM b AS X", "Dockerfile line 2: the stage x is already defined in line 1: give this one another name"),
         (
             "FROM ${a}",
             "Dockerfile line 1: FROM ${a} names no image, because a variable in it is empty: give it a default with ARG above, or pass --build-arg",
@@ -234,7 +234,7 @@ fn stages() {
         ),
         (
             "FROM a\nCOPY --from=$b x y",
-            "Dockerfile line 2: --from=$b depends on a variable, which decides too late: write FROM $b AS name above, and use the name",
+            "Dockerfile line 2: --from=$b depends on a variable, which is expanded too late: write FROM $b AS name above, and use the name",
         ),
         ("FROM a\nCOPY --from= x y", "Dockerfile line 2: --from is empty: name a stage or an image"),
         ("FROM a AS x\nCOPY --from=x y z", "Dockerfile line 2: the stage x needs itself: x needs x"),
@@ -245,7 +245,7 @@ fn stages() {
         ),
         (
             "FROM a AS x\nRUN --mount=from=y,target=/y z\nFROM b AS y",
-            "Dockerfile line 2: the stage y is needed here, but stands below, in line 3: move it above",
+            "Dockerfile line 2: the stage y is needed here, but is defined below, in line 3: move it above",
         ),
     ]);
 }
@@ -272,7 +272,7 @@ fn hostile_files_hit_a_limit() {
     assert_eq!(
         render(&format!("FROM x\n{}RUN a", "ONBUILD ".repeat(100_000))).chars().count(),
         "Dockerfile line 2: ".len() + 601,
-        "nothing is nested, and a long sentence loses its middle"
+        "triggers do not nest, and a long message is shortened in the middle"
     );
     assert_eq!(
         render(&format!("FROM x\n{}", "USER a\n".repeat(20_000))),

@@ -186,7 +186,7 @@ fn triggers_that_need_a_stage_are_planned() {
     );
     let copied = state.step(&instructions[0]).unwrap();
     assert!(matches!(copied, Effect::Copy(CopyEffect { from: Origin::Stage(StageId(0)), .. })));
-    assert!(state.config().on_build.is_empty(), "they are not handed on");
+    assert!(state.config().on_build.is_empty(), "triggers are not inherited by the new image");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub fn apply(layout: &CgroupLayout, path: &str, disks: &DiskIoLimits) -> Result<
 /// Writes a setting to each of its files that exists. One successful write is enough, because a file rejects a disk that uses
 /// another I/O scheduler.
 fn write_setting(directory: &Path, setting: &IoSetting) -> Result<()> {
-    let mut outcome = Err(Error::text(format!("this server's kernel gives nobody {}: leave it out", setting.description)));
+    let mut outcome = Err(Error::text(format!("this server's kernel does not support {}: leave it out", setting.description)));
     for (file, value) in setting.files.iter().filter(|(file, _)| directory.join(file).exists()) {
         match fs::write(directory.join(file), value) {
             Ok(()) => outcome = Ok(()),
@@ -165,7 +165,7 @@ mod tests {
             write_setting(directory.path(), &order("none"))
                 .unwrap_err()
                 .to_string()
-                .contains("gives nobody a limit of its disks")
+                .contains("does not support a limit of its disks")
         );
     }
 }

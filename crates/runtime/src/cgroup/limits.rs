@@ -60,7 +60,7 @@ pub fn check(layout: &CgroupLayout, limits: &Limits) -> Result<()> {
     let v2 = matches!(layout, CgroupLayout::V2 { .. });
     if v2 && limits.waits_for_memory {
         return Err(Error::text(
-            "this server's kernel ends whoever needs more memory than they may use (cgroups v2): leave out --oom-kill-disable",
+            "this server's kernel always kills processes that exceed their memory limit (cgroups v2): leave out --oom-kill-disable",
         ));
     }
     match limits.swappiness {
@@ -209,7 +209,7 @@ mod tests {
             assert_eq!(
                 lines(initial_settings(layout, &Limits::default())),
                 ["pids.max 4096"],
-                "nothing is written that nobody asked for"
+                "only requested limits are written"
             );
         }
         let fine = Limits {

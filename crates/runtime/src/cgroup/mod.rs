@@ -232,7 +232,7 @@ impl CgroupLayout {
             }
             std::thread::sleep(RETRY_INTERVAL);
         }
-        Err(Error::text("not all processes stood still in time; some wait for a disk that does not answer"))
+        Err(Error::text("not all processes froze in time; some are waiting for an unresponsive disk"))
     }
 
     /// Whether the freezer has reached the requested state.

@@ -128,7 +128,7 @@ fn read(path: &Path) -> Option<CdiSpec> {
     // The YAML parser also accepts JSON.
     let described =
         read.map_err(|error| error.to_string()).and_then(|_| serde_saphyr::from_str(&text).map_err(|e| e.to_string()));
-    described.inspect_err(|error| tracing::warn!(path = %path.display(), error, "a description of devices is passed over")).ok()
+    described.inspect_err(|error| tracing::warn!(path = %path.display(), error, "skipping an unreadable CDI spec")).ok()
 }
 
 /// Returns the edits for device names such as `nvidia.com/gpu=0`, `nvidia.com/gpu=all` or `gpu=0` (any vendor).

@@ -249,7 +249,7 @@ fn wait_for_exec(failure_pipe: &OwnedFd, pid: i32) -> Result<i32, StartFailure> 
     match sys::read_some(failure_pipe, &mut text) {
         Ok(0) => Ok(pid),
         Ok(length) => Err(serde_json::from_slice(&text[..length])
-            .unwrap_or_else(|_| StartFailure::setup("the program could not be started and could not say why"))),
+            .unwrap_or_else(|_| StartFailure::setup("the program could not be started and reported no reason"))),
         Err(error) => Err(Error::call("wait for the program", error).into()),
     }
 }
@@ -308,7 +308,7 @@ fn check_oom_score(score: Option<i16>, own: u64) -> Result<()> {
     let least = own_oom_score();
     match score.filter(|score| i32::from(*score) < least && !capabilities::can_lower_oom_score(own)) {
         Some(score) => Err(Error::text(format!(
-            "Roost itself may not spare anybody when memory runs out on this server: an --oom-score-adj of {score} cannot be given, {least} is the least"
+            "Roost lacks the capability to lower OOM scores on this server: an --oom-score-adj of {score} cannot be given, {least} is the least"
         ))),
         None => Ok(()),
     }

@@ -78,7 +78,7 @@ impl Inspector {
                 Ok(Console { stream, terminal, input, logged })
             }
             (_, Response::Refused(why)) => Err(Error::text(why)),
-            (_, other) => Err(Error::text(format!("the process that looks after the pod answered {other:?}"))),
+            (_, other) => Err(Error::text(format!("the pod's shim answered {other:?}"))),
         }
     }
 }

@@ -46,7 +46,7 @@ const KILL_SLACK: Duration = Duration::from_secs(10);
 /// The time in which a shim exits after its pod has stopped, in milliseconds.
 const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
 /// The status message for a pod whose shim is running but does not respond.
-const SHIM_UNRESPONSIVE: &str = "the process that looks after the pod does not answer";
+const SHIM_UNRESPONSIVE: &str = "the pod's shim does not respond";
 
 /// Manages this server's pods of one container kind.
 pub struct Engine {
@@ -356,7 +356,7 @@ impl EngineState {
     fn recover_killed_shim(&self, id: InstanceId) -> Option<ExitRecord> {
         let path = self.cgroup(id);
         if let Err(error) = self.layout.kill(&path).and_then(|()| self.layout.remove(&path)) {
-            tracing::warn!(%id, %error, "could not clean up behind a shim");
+            tracing::warn!(%id, %error, "could not clean up after a shim");
         }
         // A pod that was killed because its lease expired gets no exit code, as after a power cut. It restarts whatever its
         // restart policy.
@@ -369,14 +369,14 @@ impl EngineState {
             started: None,
             ended: Timestamp(base::env::now_millis()),
             exit_code: 128 + libc::SIGKILL,
-            message: Some("the process that looks after the pod was killed from outside, so the pod was stopped".to_owned()),
+            message: Some("the pod's shim was killed from outside, so the pod was stopped".to_owned()),
         };
         // The shim may have written a record just before it died. The first record wins.
         if let Some(first) = self.record(id) {
             return Some(first);
         }
         if let Err(error) = record.write(&self.paths(id).exit_file()) {
-            tracing::warn!(%id, %error, "how a pod ended is not written down");
+            tracing::warn!(%id, %error, "could not write the pod's exit record");
         }
         Some(record)
     }

@@ -39,16 +39,16 @@ pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(Un
     let mut line = serde_json::to_vec(request).map_err(|e| Error::text(e.to_string()))?;
     line.push(b'\n');
     let set = connection.set_read_timeout(Some(RESPONSE_TIMEOUT)).and_then(|()| connection.write_all(&line));
-    set.map_err(|e| Error::call("ask the shim", e))?;
+    set.map_err(|e| Error::call("send a request to the shim", e))?;
     if !sys::wait_readable(connection.as_fd(), SIGCONT_DELAY_MS)? {
         let shim = getsockopt(&connection, PeerCredentials).map_err(|e| Error::call("find the shim", e))?.pid();
         // If the shim has just exited, the read below reports that.
         let _ = sys::pidfd(shim).and_then(|shim| sys::pidfd_signal(shim.as_fd(), libc::SIGCONT));
     }
-    let answer = read_line(&mut connection).map_err(|error| Error::call("hear the shim", error))?;
-    connection.set_read_timeout(None).map_err(|e| Error::call("ask the shim", e))?;
+    let answer = read_line(&mut connection).map_err(|error| Error::call("read from the shim", error))?;
+    connection.set_read_timeout(None).map_err(|e| Error::call("send a request to the shim", e))?;
     let response =
-        serde_json::from_slice(&answer).map_err(|_| Error::call("hear the shim", std::io::ErrorKind::UnexpectedEof))?;
+        serde_json::from_slice(&answer).map_err(|_| Error::call("read from the shim", std::io::ErrorKind::UnexpectedEof))?;
     Ok((connection, response))
 }
 
@@ -81,7 +81,7 @@ pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
         if !sys::wait_readable(out.as_fd(), START_TIMEOUT_MS)? {
             return Err(Error::call("start the pod", std::io::ErrorKind::TimedOut));
         }
-        match sys::read_some(out, &mut buffer).map_err(|e| Error::call("hear the shim", e))? {
+        match sys::read_some(out, &mut buffer).map_err(|e| Error::call("read from the shim", e))? {
             0 => break,
             length => text.extend_from_slice(&buffer[..length]),
         }
@@ -89,7 +89,7 @@ pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
     serde_json::from_slice(&text).map_err(|_| {
         Error::call(
             "start the pod",
-            std::io::Error::other("the shim ended without a word; is the program it is run from complete?"),
+            std::io::Error::other("the shim exited without a message; is its executable complete?"),
         )
     })
 }

@@ -77,7 +77,7 @@ fn start_and_monitor(socket: &UnixStream) -> Result<()> {
     drop(terminal);
     if let Err(error) = monitor::monitor(socket, &command, group) {
         // The error cannot be reported. The agent only sees the socket close.
-        tracing::debug!(%error, "a command is not looked after");
+        tracing::debug!(%error, "could not monitor a command");
     }
     Ok(())
 }
@@ -122,7 +122,7 @@ fn enter(task: &Enter, streams: Vec<OwnedFd>, group: &ExecCgroup) -> Result<Star
 /// Waits until the child has entered the container. Returns the pty master if the command has a terminal.
 fn wait_until_entered(child: i32, error_pipe: &OwnedFd, terminal: Option<&UnixStream>) -> Result<Option<OwnedFd>> {
     let mut text = [0; 4096];
-    let length = sys::read_some(error_pipe, &mut text).map_err(|e| Error::call("hear of the command", e))?;
+    let length = sys::read_some(error_pipe, &mut text).map_err(|e| Error::call("read the command's status", e))?;
     if length > 0 {
         monitor::wait(child)?;
         return Err(Error::text(String::from_utf8_lossy(&text[..length]).into_owned()));

@@ -67,7 +67,7 @@ pub fn start(engine: &Engine, target: &Target, request: &ExecRequest, method: En
     let Target { id, container, .. } = target;
     let path = format!("{}/{id}", engine.options().cgroup_parent);
     if engine.shape().is_frozen(&path) {
-        return Err(Error::text(format!("instance {id} is frozen: let it go on first")));
+        return Err(Error::text(format!("instance {id} is frozen: unfreeze it first")));
     }
     let task =
         ExecTask { cgroup: format!("{path}/{}", container.name), terminal: request.terminal, stdin: request.stdin, way: method };

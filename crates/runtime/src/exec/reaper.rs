@@ -35,7 +35,7 @@ impl Reaper {
     /// Receives the command's pidfd, which the reaper sends as soon as it has forked the command.
     pub fn receive_pidfd(&self) -> Result<OwnedFd> {
         let command = fd_passing::receive(self.0.as_fd(), &mut [0; 1])?.1.pop();
-        command.ok_or_else(|| Error::text("the container has no room for another process"))
+        command.ok_or_else(|| Error::text("the container cannot start another process"))
     }
 
     /// Returns a descriptor that becomes readable when the command exits.
@@ -91,7 +91,7 @@ fn close_all_except(link: &UnixStream) -> Result<UnixStream> {
     // SAFETY: this process owns its standard streams, and no code uses the other descriptors after this point.
     unsafe {
         if libc::dup2(link.as_raw_fd(), 0) < 0 || libc::syscall(libc::SYS_close_range, 1, u32::MAX, 0) < 0 {
-            return Err(Error::errno("close what is the command's"));
+            return Err(Error::errno("close the command's descriptors"));
         }
         Ok(UnixStream::from(<OwnedFd as std::os::fd::FromRawFd>::from_raw_fd(0)))
     }

@@ -58,7 +58,7 @@ pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, name_file: &Path) -
 fn read_state(path: &Path) -> Result<FileState> {
     let about = match fs::symlink_metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(FileState::Missing),
-        about => about.map_err(|e| Error::io("look at", path, e))?,
+        about => about.map_err(|e| Error::io("stat", path, e))?,
     };
     if !about.is_file() || about.len() > FILE_MAX {
         return Ok(FileState::Other);

@@ -180,7 +180,7 @@ fn peek_exit_code(child: i32) -> Option<i32> {
 /// Returns the reason why `lxc-start` failed. This is the first error in its log, because later errors follow from it.
 fn failure_message(lxc: &Path) -> String {
     let log = fs::read_to_string(lxc.join("lxc.log")).unwrap_or_default();
-    format!("lxc-start failed: {}", first_error(&log).unwrap_or("it did not say why"))
+    format!("lxc-start failed: {}", first_error(&log).unwrap_or("it logged no error"))
 }
 
 fn first_error(log: &str) -> Option<&str> {
@@ -214,7 +214,7 @@ pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[Mo
         return Err(StartFailure::permanent(127, message));
     };
     let file = fs::metadata(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&found)));
-    match file.map_err(|e| Error::call("look at the program", e)) {
+    match file.map_err(|e| Error::call("stat the program", e)) {
         Ok(file) if file.is_file() && file.mode() & 0o111 != 0 => Ok(()),
         Ok(_) => Err(StartFailure::permanent(126, format!("program {name:?} cannot be executed: it is no program"))),
         Err(error) => Err(error.into()),

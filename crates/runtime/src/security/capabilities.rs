@@ -32,7 +32,7 @@ pub fn names(mask: u64) -> Vec<String> {
 pub fn effective() -> Result<u64> {
     let held = procfs::status_field(std::process::id().cast_signed(), "CapEff:");
     let held = held.and_then(|mask| u64::from_str_radix(&mask, 16).ok());
-    held.ok_or_else(|| Error::text("the kernel does not say which capabilities there are: is /proc mounted?"))
+    held.ok_or_else(|| Error::text("cannot read the capabilities of this process: is /proc mounted?"))
 }
 
 /// Header of `capset(2)`, version 3.

@@ -65,7 +65,7 @@ fn run(directory: &Path) -> u8 {
     }
     let task = match read_json::<ShimTask>(&directory.join("shim.json")) {
         Ok(Some(order)) => order,
-        Ok(None) => return report_failure(&StartFailure::setup(format!("{} holds no order for a shim", directory.display()))),
+        Ok(None) => return report_failure(&StartFailure::setup(format!("{} holds no task for a shim", directory.display()))),
         Err(error) => return report_failure(&error.into()),
     };
     // SAFETY: the process has only one thread, so forking is safe.
@@ -158,5 +158,5 @@ fn listen(task: &ShimTask) -> Result<UnixListener> {
 fn close_stdio() -> Result<()> {
     let null = crate::container::create::open_null()?;
     let set = nix::unistd::dup2_stdin(&null).and_then(|()| nix::unistd::dup2_stdout(&null));
-    set.and_then(|()| nix::unistd::dup2_stderr(&null)).map_err(|e| Error::call("let go of the standard streams", e))
+    set.and_then(|()| nix::unistd::dup2_stderr(&null)).map_err(|e| Error::call("redirect the standard streams", e))
 }

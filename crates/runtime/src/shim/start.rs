@@ -314,7 +314,7 @@ fn fork_and_create(setup: &ContainerSetup<'_>, streams: Streams, listener: Borro
                 None if setup.container().kind == ContainerKind::System => {
                     lxc::init::wait_for_init(&setup.paths(), maker).map(|main| (maker, main))
                 }
-                None => Err(StartFailure::setup("the process that makes containers died; the kernel's log may say why")),
+                None => Err(StartFailure::setup("the process that creates the container died; see the kernel log")),
             }
         }
     }
@@ -351,13 +351,13 @@ fn read_result(answer: &OwnedFd, maker: i32) -> Result<Option<CreateResult>, Sta
         return Err(StartFailure::setup(format!("the container was not made within {} seconds", CREATE_TIMEOUT_MS / 1000)));
     }
     let mut text = vec![0; MESSAGE_MAX];
-    let length = sys::read_some(answer, &mut text).map_err(|e| Error::call("hear of the container", e))?;
+    let length = sys::read_some(answer, &mut text).map_err(|e| Error::call("read the container's start result", e))?;
     if length == 0 {
         return Ok(None);
     }
     serde_json::from_slice(&text[..length])
         .map(Some)
-        .map_err(|e| StartFailure::setup(format!("unreadable word of the container: {e}")))
+        .map_err(|e| StartFailure::setup(format!("unreadable start result of the container: {e}")))
 }
 
 fn reap(child: i32) -> Result<()> {

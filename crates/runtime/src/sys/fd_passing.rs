@@ -69,6 +69,6 @@ pub fn receive_value<T: DeserializeOwned>(mut socket: &UnixStream) -> Result<Opt
     }
     let mut text = Vec::new();
     let read = std::io::Read::by_ref(&mut socket).take(length.into()).read_to_end(&mut text);
-    read.map_err(|e| Error::call("hear the other side", e))?;
+    read.map_err(|e| Error::call("read from the socket", e))?;
     Ok(serde_json::from_slice(&text).ok().map(|value| (value, descriptors)))
 }

@@ -114,7 +114,7 @@ fn killing_a_shim_during_container_creation_fails_the_start() {
         unsafe { libc::kill(shim_creating_container(&bed).unwrap(), libc::SIGKILL) };
         assert!(starting.join().unwrap().is_err());
     });
-    until("the maker has gone with its shim", || bed.shims().is_empty());
+    until("the shim and its child have exited", || bed.shims().is_empty());
     assert_eq!(bed.status(pod.id).state, PodState::Stopped);
     bed.rt().remove(pod.id).unwrap();
     assert_eq!(bed.leftovers(), Vec::<String>::new());

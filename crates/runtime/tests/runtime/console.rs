@@ -301,6 +301,6 @@ fn the_console_limit_does_not_lock_out_the_agent() {
     assert_eq!(refused.message, "16 are attached to it already: end one of them first");
     assert_eq!(bed.status(pod.id).state, PodState::Running);
     drop(held);
-    until("there is room again", || inspector.attach(pod.id, None, false).is_ok());
+    until("a console can attach again", || inspector.attach(pod.id, None, false).is_ok());
     bed.rt().stop(pod.id, NO_GRACE).unwrap();
 }

@@ -159,7 +159,7 @@ fn orphans_of_commands_are_reaped() {
         drop(handle);
         until("both are gone", || sleepers(mark).is_empty());
     }
-    until("nobody is left dead", || zombie_count(&bed, pod.id) == 0);
+    until("no zombies are left", || zombie_count(&bed, pod.id) == 0);
     // An orphan that keeps running belongs to the container, and must not delay its stop.
     bed.exec(pod.id, &["sh", "-c", &format!("(sleep {mark} >/dev/null 2>&1 &)")]);
     let begin = std::time::Instant::now();

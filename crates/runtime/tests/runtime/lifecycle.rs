@@ -366,7 +366,7 @@ fn init_containers_run_to_their_end_before_the_others_start() {
     assert!(!bed.status(pod.id).all_started());
     bed.ended.try_iter().for_each(drop);
     std::fs::write(shared.join("go"), "").unwrap();
-    assert_eq!(bed.ended.recv_timeout(std::time::Duration::from_secs(20)), Ok(pod.id), "it is told, not found out");
+    assert_eq!(bed.ended.recv_timeout(std::time::Duration::from_secs(20)), Ok(pod.id), "the change is notified without polling");
     until("all have begun", || bed.status(pod.id).all_started());
     assert!(bed.status(pod.id).pid.is_some());
     until("all came in turn", || bed.log(pod.id, "main") == ["first", "second", "main"]);
@@ -408,7 +408,7 @@ fn containers_wait_for_their_dependencies_at_every_start() {
         let told = bed.rt().mark_healthy(pod.id, &db).unwrap();
         assert_eq!(told.turns[&pod.containers[1].name], StartState::Next);
         until("all have begun", || bed.status(pod.id).all_started());
-        until("the pod goes on without who has done its work", || bed.log(pod.id, "main").len() == round);
+        until("the pod continues after a container has completed", || bed.log(pod.id, "main").len() == round);
         assert_eq!((bed.status(pod.id).state, bed.log(pod.id, "load").len()), (PodState::Running, round));
         bed.rt().stop(pod.id, Span::seconds(0)).unwrap();
     }

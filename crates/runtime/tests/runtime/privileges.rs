@@ -54,7 +54,7 @@ fn setuid_programs_work_only_with_new_privileges() {
         pod.containers[0].rights = Privileges { new_privileges, groups: words("log 77"), ..Privileges::default() };
         pod.containers[0].user = "web".to_owned();
         bed.rt().ensure(&pod).unwrap();
-        until("it has said all", || bed.log(pod.id, "main").len() == 7);
+        until("all lines are logged", || bed.log(pod.id, "main").len() == 7);
         let held = if new_privileges { "0" } else { "1" };
         let mask = "00000000a80425fb";
         let told = [effective, "0000000000000000", mask, held, "2", "33 44 77", "/tmp"];

@@ -47,7 +47,7 @@ pub fn a_start_on_a_full_disk_is_retryable(bed: &mut TestBed) {
     for free in 0.. {
         let pod = bed.pod("sleep 600");
         let Err(error) = disk.with_free_inodes(free, || bed.rt().ensure(&pod)) else {
-            assert!(free > 0, "the test sees that there is no room");
+            assert!(free > 0, "a start must fail without free inodes");
             break;
         };
         assert!(error.retryable, "with {free} files: {}", error.message);

@@ -16,7 +16,7 @@ fn assert_denied(command: &str, why: &str) {
     let bed = TestBed::app();
     let script = format!("mount -t tmpfs t /tmp; {command}");
     let (done, said) = run_on_host(&bed, &script);
-    assert!(done, "{command} is refused to everybody: {said}");
+    assert!(done, "{command} also fails on the host: {said}");
     assert_denied_in(&bed, command, why);
 }
 
@@ -99,13 +99,13 @@ pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
     const SCRIPT: &str =
         "$| = 1; for (2, 38, 40) { print socket(my $s, $_, $_ == 38 ? 5 : 1, 0) ? \"made\\n\" : \"$!\\n\" } sleep 600";
     let out = std::process::Command::new("/usr/bin/perl").args(["-e", SCRIPT.trim_end_matches(" sleep 600")]).output().unwrap();
-    assert!(!String::from_utf8(out.stdout).unwrap().contains(DENIED), "it is refused to everybody");
+    assert!(!String::from_utf8(out.stdout).unwrap().contains(DENIED), "the call also fails on the host");
     let pod = with_perl(bed, SCRIPT);
     bed.rt().ensure(&pod).unwrap();
     crate::test_bed::until("it has tried them", || bed.log(pod.id, "main").len() >= 3);
     assert_eq!(bed.log(pod.id, "main"), ["made", DENIED, DENIED]);
     let (_, text) = bed.exec(pod.id, &["/usr/bin/perl", "-e", SCRIPT.trim_end_matches(" sleep 600")]);
-    assert_eq!(text.lines().collect::<Vec<_>>(), ["made", DENIED, DENIED], "a command beside");
+    assert_eq!(text.lines().collect::<Vec<_>>(), ["made", DENIED, DENIED], "the same through exec");
 }
 
 #[test]

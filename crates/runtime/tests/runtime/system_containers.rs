@@ -69,7 +69,7 @@ fn etc_files_are_editable_and_poweroff_stops_the_pod() {
         sh("echo 192.0.2.7 added >> /etc/hosts; ln -s hosts /etc/link; rm /etc/link; stat -c %u /etc/hosts"),
         (0, "0\n".into())
     );
-    assert_eq!(sh("cat /proc/sys/net/ipv4/ping_group_range"), (0, "0\t65535\n".into()), "everybody inside may ping");
+    assert_eq!(sh("cat /proc/sys/net/ipv4/ping_group_range"), (0, "0\t65535\n".into()), "every user in the container may ping");
     // Ignore the result: the shutdown may kill the command that requested it.
     sh("poweroff");
     bed.until_stopped(pod.id);

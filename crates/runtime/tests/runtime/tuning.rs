@@ -79,12 +79,12 @@ fn an_init_reaps_orphans_forwards_signals_and_exits_with_the_program() {
     // The inner shell ends before its child, which the init inherits.
     let pod = with_init(&bed, "sh -c 'sleep 0.1 &'; trap 'echo told; exit 7' TERM; echo $$; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
-    until("it says its number", || !bed.log(pod.id, "main").is_empty());
+    until("the program has logged its pid", || !bed.log(pod.id, "main").is_empty());
     assert_ne!(bed.log(pod.id, "main"), ["1"]);
     let shown = bed.exec(pod.id, &["sh", "-c", "cat /proc/1/comm; tr '\\0' ' ' < /proc/1/cmdline"]).1;
     assert_eq!(shown.trim(), "init\ninit");
     until("no dead child is left", || bed.exec(pod.id, &["sh", "-c", "grep -l '^State:.Z' /proc/[0-9]*/status"]).1.is_empty());
-    assert_eq!(bed.exec(pod.id, &["cat", "/proc/1/environ"]).0, 1, "nobody looks into it");
+    assert_eq!(bed.exec(pod.id, &["cat", "/proc/1/environ"]).0, 1, "the environment of init is unreadable");
     let stopped = bed.rt().stop(pod.id, Span::seconds(15)).unwrap();
     assert_eq!(stopped.exit_code, Some(7));
     assert!(bed.log(pod.id, "main").contains(&owned("told")));

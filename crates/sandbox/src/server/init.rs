@@ -110,7 +110,7 @@ fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result
     let outer = leave_network()?;
     mounts::set_up(dir, hierarchies, &outer)?;
     std::env::set_current_dir("/").map_err(|e| format!("go to /: {e}"))?;
-    daemon::report_ready().map_err(|e| format!("let go of the output: {e}"))?;
+    daemon::report_ready().map_err(|e| format!("close standard output: {e}"))?;
     if !daemon::wait_for_resume() {
         return Ok(ExitCode::FAILURE);
     }

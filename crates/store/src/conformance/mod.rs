@@ -40,7 +40,7 @@ const PROPERTIES: &[(&str, Property)] = &[
     ("a watcher sees its prefix only", |s| Box::pin(watches::its_prefix_only(s))),
     ("watchers see every commit once and in order", |s| Box::pin(watches::in_order(s))),
     ("a watcher that is behind ends where the store is", |s| Box::pin(watches::lagging_watcher(s))),
-    ("a watch that was given up while waiting loses nothing", |s| Box::pin(watches::cancel_safety(s))),
+    ("a watch that was cancelled while waiting loses nothing", |s| Box::pin(watches::cancel_safety(s))),
     ("watches end with the store", |s| Box::pin(watches::end_with_the_store(s))),
 ];
 
@@ -48,7 +48,7 @@ const PROPERTIES: &[(&str, Property)] = &[
 pub async fn run(make: impl AsyncFn() -> Box<dyn Store>) {
     for (name, law) in PROPERTIES {
         if let Err(broken) = law(make().await).await {
-            panic!("the law \"{name}\" does not hold: {broken}");
+            panic!("the property \"{name}\" does not hold: {broken}");
         }
     }
 }

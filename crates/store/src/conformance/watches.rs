@@ -127,7 +127,7 @@ pub(super) async fn in_order(store: Box<dyn Store>) -> Outcome {
     let mut done = done?;
     done.sort_unstable();
     let expected: Vec<_> = (from + 1..=until).collect();
-    expect_eq("revisions the clients were told", &done, &expected)?;
+    expect_eq("revisions the clients received", &done, &expected)?;
     for revisions in heard? {
         expect_eq("revisions a watcher saw", &revisions, &expected)?;
     }
@@ -145,7 +145,7 @@ pub(super) async fn lagging_watcher(store: Box<dyn Store>) -> Outcome {
     while belief.revision < expected.0 {
         belief.apply(next_event(&mut watch).await?);
     }
-    expect_eq("what it believes", &belief.into_read(), &expected)
+    expect_eq("the watcher's copy", &belief.into_read(), &expected)
 }
 
 pub(super) async fn cancel_safety(store: Box<dyn Store>) -> Outcome {

@@ -79,7 +79,7 @@ fn create(path: &Path) -> Result<(), String> {
         _ => {}
     }
     initialise(&open_database(&beside, true)?).map_err(|e| e.to_string())?;
-    std::fs::rename(&beside, path).and_then(|()| lock.sync_all()).map_err(|e| format!("cannot make it: {e}"))
+    std::fs::rename(&beside, path).and_then(|()| lock.sync_all()).map_err(|e| format!("cannot create it: {e}"))
 }
 
 fn temp_path(path: &Path) -> PathBuf {

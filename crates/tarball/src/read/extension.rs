@@ -57,7 +57,7 @@ impl Extension {
             b"gid" => self.gid = Some(parse_number(value).ok_or_else(bad)?),
             b"mtime" => self.mtime = Some(Time::parse(value).ok_or_else(bad)?),
             sparse if sparse.starts_with(b"GNU.sparse.") => {
-                return Err("sparse files in pax form are not supported: make the archive without --sparse".to_owned());
+                return Err("sparse files in pax form are not supported: create the archive without --sparse".to_owned());
             }
             _ => {
                 let name = key.strip_prefix(XATTR_PREFIX).filter(|name| is_allowed_xattr(name));

@@ -166,7 +166,7 @@ impl<R: Read> Walker<R> {
         let sum: u32 = header.as_bytes().iter().map(|b| u32::from(*b)).sum();
         let field: u32 = header.as_bytes().iter().skip(148).take(8).map(|b| u32::from(*b)).sum();
         if header.cksum().ok() != Some(sum - field + 8 * u32::from(b' ')) {
-            return Err(self.damaged("this is no tar header (its check sum is wrong)"));
+            return Err(self.damaged("this is not a tar header (its check sum is wrong)"));
         }
         self.blocks.extend_from_slice(header.as_bytes());
         Ok(Some(header))

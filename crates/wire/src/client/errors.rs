@@ -19,7 +19,7 @@ impl Endpoint {
         }
         if error.is_user() {
             let cause = error.source().map_or_else(|| error.to_string(), root_cause);
-            return Error::failed(format!("what {call} should send cannot be read: {cause}"));
+            return Error::failed(format!("the request body of {call} cannot be read: {cause}"));
         }
         let peer = self.name();
         Error::unreachable(format!("{peer} broke off the connection before it answered {call}")).detail(root_cause(error))

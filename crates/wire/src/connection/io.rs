@@ -82,7 +82,7 @@ impl AsyncWrite for Upgraded {
 /// Copies bytes in both directions until both streams have ended. The end of one stream closes only that direction.
 pub(crate) async fn copy_duplex(mut a: impl Stream, mut b: impl Stream) {
     if let Err(error) = tokio::io::copy_bidirectional_with_sizes(&mut a, &mut b, COPY_BUFFER, COPY_BUFFER).await {
-        tracing::debug!(%error, "carried stream broke off");
+        tracing::debug!(%error, "relayed stream broke off");
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
             Err(Error::not_allowed(format!("only root may use {shown}")).hint("run it as root"))
         }
         Ok(Err(e)) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
-            Err(Error::unreachable(format!("roost is not running here: nobody listens on {shown}")).hint("start it: roost up -d"))
+            Err(Error::unreachable(format!("roost is not running here: nothing listens on {shown}")).hint("start it: roost up -d"))
         }
         Ok(Err(e)) => Err(Error::unreachable(format!("cannot connect to {shown}: {e}"))),
         Err(_) => Err(Error::unreachable(format!("{shown} accepted no connection within {} s", CONNECT_TIMEOUT.as_secs()))),

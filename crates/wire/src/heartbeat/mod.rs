@@ -253,7 +253,7 @@ impl Listener {
                 Ok(received) => received,
                 // This is an ICMP error for an earlier datagram, so keep listening.
                 Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => continue,
-                Err(e) => return Err(Error::failed(format!("cannot hear heartbeats: {e}"))),
+                Err(e) => return Err(Error::failed(format!("cannot receive heartbeats: {e}"))),
             };
             if let Some(name) = self.accept(buffer.get(..length).unwrap_or_default()) {
                 self.acknowledge(&name, from);

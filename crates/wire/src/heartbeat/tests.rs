@@ -83,7 +83,7 @@ fn replayed_forged_and_foreign_datagrams_do_not_count() {
         assert_eq!(listener.accept(&seal(&s1, 5, &key)), None, "the same again");
         assert_eq!(listener.accept(&seal(&s1, 4, &key)), None, "an older one");
         listener.set_key(&s1, key.clone());
-        assert_eq!(listener.accept(&seal(&s1, 5, &key)), None, "the same key again opens no door to replays");
+        assert_eq!(listener.accept(&seal(&s1, 5, &key)), None, "the same key again does not allow replays");
         assert_eq!(listener.accept(&seal(&s1, u64::MAX, &Key::random())), None, "another key");
         assert_eq!(listener.accept(&seal(&name("s2"), 6, &key)), None, "in another's name");
         assert_eq!(listener.accept(&seal(&s1, 6, &key)), Some(s1.clone()), "a forged counter has moved nothing");

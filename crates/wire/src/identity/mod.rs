@@ -172,7 +172,7 @@ impl fmt::Display for Principal {
             Self::Server { name, .. } => write!(f, "server {name}"),
             Self::User(name) => write!(f, "user {name}"),
             Self::Token(id) => write!(f, "token {id}"),
-            Self::Anonymous => f.write_str("somebody without a certificate"),
+            Self::Anonymous => f.write_str("a client without a certificate"),
         }
     }
 }

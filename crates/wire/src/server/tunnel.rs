@@ -70,7 +70,7 @@ async fn respond_with_error(mut caller: UnixStream, error: &Error) {
     };
     match timeout(super::HEADER_TIMEOUT, exchange).await {
         Ok(Ok(())) => linger(caller).await,
-        Ok(Err(error)) => tracing::debug!(%error, "caller left before it was told that the manager is not there"),
-        Err(_) => tracing::debug!("caller asked nothing"),
+        Ok(Err(error)) => tracing::debug!(%error, "the client disconnected before the outage error was sent"),
+        Err(_) => tracing::debug!("the client sent no request"),
     }
 }

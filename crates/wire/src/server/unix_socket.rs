@@ -25,7 +25,7 @@ impl UnixSocket {
             if is_root(&stream)? {
                 return Ok(stream);
             }
-            tracing::debug!(path = %self.path.display(), "somebody who is not root was turned away");
+            tracing::debug!(path = %self.path.display(), "rejected a client that is not root");
         }
     }
 }
@@ -65,7 +65,7 @@ async fn ensure_not_in_use(path: &Path) -> Result<()> {
     match fs::symlink_metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Ok(found) if !found.file_type().is_socket() => {
-            return Err(Error::conflict(format!("cannot listen at {}: it is there and is no socket", path.display())));
+            return Err(Error::conflict(format!("cannot listen at {}: it exists and is not a socket", path.display())));
         }
         _ => {}
     }

@@ -32,7 +32,7 @@ async fn members_are_known_by_their_certificates() {
 async fn a_joining_server_is_anonymous_until_it_has_a_certificate() {
     let cluster = Cluster::new().await;
     let client = Client::join(&cluster.token()).unwrap();
-    assert_eq!(get_principal(&client).await.unwrap(), "somebody without a certificate");
+    assert_eq!(get_principal(&client).await.unwrap(), "a client without a certificate");
     let (csr, key) = wire::identity::signing_request().unwrap();
     let certificate = cluster.authority.sign(&csr, &Subject::Server(name("s9")), DAY, &[]).unwrap();
     let authority = cluster.authority.certificate_pem().to_owned();

@@ -65,7 +65,7 @@ async fn a_stale_socket_is_replaced_a_live_one_is_not() {
     drop(UnixListener::bind(&path).unwrap());
     let error = get_principal(&path).await.unwrap_err();
     assert_eq!(error.kind, Kind::Unreachable);
-    assert_eq!(error.message, format!("roost is not running here: nobody listens on {}", path.display()));
+    assert_eq!(error.message, format!("roost is not running here: nothing listens on {}", path.display()));
 
     let scope = serve_unix(&path).await;
     assert_eq!(get_principal(&path).await.unwrap(), "root");
@@ -82,7 +82,7 @@ async fn a_file_that_is_not_a_socket_is_not_replaced() {
     let path = dir.path().join("api.sock");
     fs::write(&path, "precious").unwrap();
     let error = server::bind_unix(&path).await.err().unwrap();
-    assert_eq!(error.message, format!("cannot listen at {}: it is there and is no socket", path.display()));
+    assert_eq!(error.message, format!("cannot listen at {}: it exists and is not a socket", path.display()));
     assert_eq!(fs::read_to_string(&path).unwrap(), "precious");
 }
 

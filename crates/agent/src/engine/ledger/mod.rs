@@ -61,7 +61,7 @@ pub enum AssignmentRejected {
         held: u64,
     },
     /// The assignment has the current generation but different content.
-    #[error("assignment of generation {0} refused: it differs from what this server was told under the same generation")]
+    #[error("assignment of generation {0} refused: it differs from the one that this server received under the same generation")]
     Different(u64),
     /// The assignment is for another server.
     #[error("assignment for server {offered} refused: this is server {own}")]

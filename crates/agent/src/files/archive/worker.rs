@@ -54,7 +54,7 @@ fn json_line(value: &impl Serialize) -> io::Result<Vec<u8>> {
 }
 
 fn interrupted(error: impl std::fmt::Display) -> Error {
-    Error::failed(format!("the copy broke off: {error}"))
+    Error::failed(format!("the copy was interrupted: {error}"))
 }
 
 /// Streams an archive. The stream fails if the worker does.

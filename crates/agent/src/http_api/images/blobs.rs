@@ -138,7 +138,7 @@ fn chunk_offset(headers: &HeaderMap) -> Result<Option<u64>, OciError> {
     let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     match last.checked_sub(first).map(|more| more.saturating_add(1)) {
         Some(declared) if length.is_none_or(|length| length == declared) => Ok(Some(first)),
-        _ => Err(OciError::new(Code::BlobUploadInvalid, "the Content-Range does not fit the length of the piece")),
+        _ => Err(OciError::new(Code::BlobUploadInvalid, "the Content-Range does not match the length of the chunk")),
     }
 }
 

@@ -121,7 +121,7 @@ pub async fn login(State(ctx): AppState, server::Body(asked): server::Body<Login
 /// Handles `POST /v1/images/{digest}/fetch`: fetches a redundant copy of an image from a server that has it.
 pub async fn fetch(State(ctx): AppState, Path(digest): Path<String>) -> Result<Response, ApiError> {
     let assignment = ctx.lock().assignment.clone();
-    let assignment = assignment.ok_or_else(|| Error::conflict("this server has not been told yet which others there are"))?;
+    let assignment = assignment.ok_or_else(|| Error::conflict("this server has not received the list of other servers yet"))?;
     let source = ctx.copies.source((ctx.sources)(&assignment));
     let fetched = image_task(&ctx, digest.clone(), move |images, progress| images.ensure(&digest, &source, progress));
     // Background copies have their own semaphore, so that they never use a permit that a user's request needs.
@@ -319,7 +319,7 @@ async fn lock_content(ctx: &AgentContext, timeout: Duration) -> Result<OwnedRwLo
             tokio::time::sleep(LOCK_POLL_INTERVAL).await;
         }
     };
-    let busy = |_| Error::conflict("images are on their way to this server: try again when they are here");
+    let busy = |_| Error::conflict("images are being transferred to this server: try again when that has finished");
     tokio::time::timeout(timeout, gap).await.map_err(busy)
 }
 

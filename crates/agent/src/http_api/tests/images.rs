@@ -107,7 +107,7 @@ async fn blobs_are_requested_only_from_the_holders_that_the_manager_lists() {
     });
     let (fetched, first, error, last) = tried.await.unwrap();
     assert!(!fetched.is_empty() && error.retryable && !error.message.contains("s2"), "{error}");
-    assert_eq!(first, [1, 0, 2], "who has it is known until nobody gives something");
+    assert_eq!(first, [1, 0, 2], "the holders are cached until a blob cannot be fetched from any of them");
     assert_eq!(last, [2, 0, 4]);
 }
 
@@ -140,12 +140,12 @@ async fn image_tasks_queue_for_a_permit_and_copies_do_not_use_one() {
         }
     }
     let mut waits = pull().await;
-    assert!(matches!(waits.next().await, Some(Ok(ImageProgress::Waiting { .. }))), "told why nothing happens");
+    assert!(matches!(waits.next().await, Some(Ok(ImageProgress::Waiting { .. }))), "the client is notified that it is queued");
     // A queued request whose client disconnects must not use a permit.
     drop(pull().await);
     let copied = api.client.lines(Method::POST, "/v1/images/sha256:bb/fetch", None, &[]).await.unwrap();
     assert_eq!(final_record(&collect_lines(copied).await).digest, "sha256:bb");
-    assert_eq!(api.bed.images.faults.count("pull"), crate::engine::context::MAX_IMAGE_TASKS, "all places are taken still");
+    assert_eq!(api.bed.images.faults.count("pull"), crate::engine::context::MAX_IMAGE_TASKS, "all permits are still in use");
     api.bed.images.faults.heal();
     for lines in at_it.into_iter().chain([waits]) {
         final_record(&collect_lines(lines).await);
@@ -192,7 +192,7 @@ async fn images_can_be_pulled_while_a_prune_deletes_files() {
     let old = pull("old:1").await;
     api.bed.builder.faults.delay("prune builds", Duration::from_secs(2));
     let mut left = api.client.lines::<u64>(Method::POST, "/v1/images:prune", Some("[]".into()), &[]).await.unwrap();
-    assert!(!api.agent.engine.report().images.contains(&old), "out of sight already");
+    assert!(!api.agent.engine.report().images.contains(&old), "the pruned image is no longer reported");
     let new = pull("new:1").await;
     assert!(left.next().await.unwrap().unwrap() >= 1_000);
     assert!(left.next().await.is_none());
@@ -278,7 +278,7 @@ async fn a_commit_freezes_the_pod_only_while_it_is_read() {
     assert_eq!(api.freeze_and_stop_calls(), [format!("freeze {POD_ID} true"), format!("freeze {POD_ID} false")]);
     assert_eq!(api.agent.instance(POD_ID).unwrap().phase, Phase::Running);
     api.commit(false).await;
-    assert_eq!(api.freeze_and_stop_calls().len(), 2, "not held still when that is not wanted");
+    assert_eq!(api.freeze_and_stop_calls().len(), 2, "the pod is not frozen without `pause`");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

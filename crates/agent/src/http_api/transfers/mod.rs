@@ -127,7 +127,7 @@ fn quiesce(ctx: &Arc<AgentContext>, files: &InstanceFiles) -> Result<Hold> {
         // Flush the ledger, or after a power cut an older assignment would restart the instance. A failed flush does not abort
         // the move, because the container should leave a failing disk.
         if let Err(error) = ctx.ledger.flush() {
-            tracing::warn!(%error, "the order to stop is not on disk");
+            tracing::warn!(%error, "the assignment that stops the instance is not on disk");
         }
     }
     let mut hold = Hold::acquire(ctx, files.id)?;

@@ -90,7 +90,7 @@ impl Waiter {
         let done = self.runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = self.scope.stopping() => Err(io::Error::other("the agent stops")),
+                () = self.scope.stopping() => Err(io::Error::other("the agent is shutting down")),
                 done = async { tokio::time::timeout(limit, work).await? } => done,
             }
         });

@@ -95,7 +95,7 @@ impl Session {
         let headers = [(HEADER, key.to_hex())];
         let asked = client.lines::<Assignment>(Method::GET, &path, None, &headers);
         let lines = tokio::time::timeout(REQUEST_TIMEOUT, asked).await;
-        let lines = lines.map_err(|_| Error::unreachable("the manager does not begin to tell assignments"))??;
+        let lines = lines.map_err(|_| Error::unreachable("the manager did not open the stream of assignments in time"))??;
         self.contact.renew();
         let contact = Arc::clone(&self.contact);
         *heartbeat =

@@ -271,7 +271,7 @@ async fn runs_after_refusal(forget: bool) -> bool {
     office.refuse.store(true, std::sync::atomic::Ordering::Relaxed);
     let (_, manager) = office.serve(address).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert_eq!(bed.runtime.pods().len(), 1, "one refusal may be a slip");
+    assert_eq!(bed.runtime.pods().len(), 1, "a brief rejection may be transient");
     tokio::time::sleep(REJECTION_GRACE + Duration::from_secs(1)).await;
     agent.stop();
     manager.stop();

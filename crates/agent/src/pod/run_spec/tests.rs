@@ -59,7 +59,7 @@ fn a_missing_command_is_an_error_except_for_a_system_container() {
     }
     assert_eq!(argv(&system, &says("sh -c boot")).unwrap(), ["sh", "-c", "boot"]);
     system.command = Some(words("/bin/sh"));
-    assert_eq!(argv(&system, &none).unwrap(), ["/bin/sh"], "asked for is asked for");
+    assert_eq!(argv(&system, &none).unwrap(), ["/bin/sh"], "an explicit shell command is kept");
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn a_system_that_was_shut_down_from_inside_stays_off_unless_it_is_in_a_job() {
     };
     let (app, system, init) = (ContainerKind::App, ContainerKind::System, ["/sbin/init"]);
     assert_eq!(ended("c1", system, &init, 0), Phase::Exited);
-    assert_eq!(ended("c1", system, &[], 0), Phase::Exited, "a system without words has an init");
+    assert_eq!(ended("c1", system, &[], 0), Phase::Exited, "a system without a command has an init");
     for (display, kind, words, code) in
         [("c1", system, &init[..], 137), ("c1", system, &["/bin/server"], 0), ("web/1", system, &init, 0), ("c1", app, &init, 0)]
     {
@@ -572,7 +572,7 @@ fn a_pod_converges_from_every_initial_state() {
                     }
                     model.apply(&step);
                     taken.push(step);
-                    assert!(taken.len() < 12, "it does not come to rest: {taken:?}");
+                    assert!(taken.len() < 12, "the pod does not converge: {taken:?}");
                 }
                 assert!(model.has_converged(), "{pod:?} {restart:?} {taken:?} {:?} {:?}", model.run, model.record);
                 tried += 1;

@@ -114,7 +114,7 @@ pub fn parse_address(text: &str) -> Result<(&str, bool)> {
     let port = host.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.ends_with(']'));
     let has_port = port.is_none_or(|port| port.parse::<u16>().is_ok_and(|port| port > 0));
     if host.is_empty() || host.starts_with('-') || !host.chars().all(allowed) || !has_port {
-        return Err(Error::usage(format!("{text:?} is no registry: write a host, as in registry.example:5000")));
+        return Err(Error::usage(format!("{text:?} is not a registry: write a host, as in registry.example:5000")));
     }
     Ok((host, plain))
 }

@@ -172,7 +172,7 @@ impl FromStr for Backend {
         let (rest, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let backend = parse_with_scheme(rest, scheme).ok_or_else(|| {
             Error::usage(format!(
-                "{text:?} does not say where it is served: use an address or name, and a port, as in wordpress.app:80, or service:NAME or job:NAME"
+                "{text:?} is not a backend address: use an address or name, and a port, as in wordpress.app:80, or service:NAME or job:NAME"
             ))
         })?;
         let path = checked_path(path, backend.scheme)?;

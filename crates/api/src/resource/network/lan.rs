@@ -42,7 +42,7 @@ impl Lan {
             return out;
         };
         if let Some(gateway) = self.gateway.filter(|gateway| *gateway <= subnet.network() || *gateway >= subnet.broadcast()) {
-            out.push(format!("gateway {gateway} is no host address of {subnet}: name the router of the LAN"));
+            out.push(format!("gateway {gateway} is not a host address of {subnet}: name the router of the LAN"));
         }
         if let Some(range) = self.ip_range.filter(|range| !subnet.contains(range)) {
             out.push(format!("range {range} is outside the subnet: use a part of {subnet}"));

@@ -111,7 +111,7 @@ impl Resource for Network {
         if let Some(subnet) = self.subnet {
             let prefixes = self.kind.allowed_prefix_lens();
             if subnet.trunc() != subnet {
-                out.push(format!("{subnet} is an address and no subnet: did you mean {}?", subnet.trunc()));
+                out.push(format!("{subnet} is an address, not a subnet: did you mean {}?", subnet.trunc()));
             } else if let Some(complaint) = reserved_range_error(subnet) {
                 out.push(complaint);
             } else if !prefixes.contains(&subnet.prefix_len()) {
@@ -120,7 +120,7 @@ impl Resource for Network {
             }
         }
         if let Some(mtu) = self.mtu.filter(|mtu| !MTU_RANGE.contains(mtu)) {
-            out.push(format!("packets of {mtu} bytes cannot be: use {} to {}", MTU_RANGE.start(), MTU_RANGE.end()));
+            out.push(format!("an MTU of {mtu} is out of range: use {} to {}", MTU_RANGE.start(), MTU_RANGE.end()));
         }
         out.extend(self.subnet6.and_then(Prefix::validate));
         if let Some(mtu) = self.mtu.filter(|mtu| self.has_ipv6() && *mtu < MIN_IPV6_MTU) {
@@ -135,7 +135,7 @@ impl Resource for Network {
         }
         match &self.bgp {
             Some(_) if self.kind != NetworkType::Bgp => {
-                out.push(format!("a {} network tells no routes: use the type bgp for an AS, routers or reflectors", self.kind));
+                out.push(format!("a {} network announces no routes: use the type bgp for an AS, routers or reflectors", self.kind));
             }
             bgp => out.extend(bgp.iter().flat_map(Bgp::complaints)),
         }
@@ -189,6 +189,6 @@ mod tests {
         let flat = network(r#"{"subnet": "10.9.0.0/24"}"#);
         assert_eq!((flat.server_subnet(1), flat.server_subnet(900)), (flat.subnet, flat.subnet));
         let large = network(r#"{"subnet": "172.28.0.0/16"}"#);
-        assert_eq!(large.server_subnet(1), "172.28.0.0/20".parse().ok(), "as docker's notes have it");
+        assert_eq!(large.server_subnet(1), "172.28.0.0/20".parse().ok(), "the example subnet from Docker's documentation");
     }
 }

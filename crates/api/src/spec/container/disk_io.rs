@@ -48,12 +48,12 @@ impl DiskIoLimits {
     pub fn validate(&self) -> Vec<String> {
         let weights = self.weight.iter().chain(self.each.values().filter_map(|disk| disk.weight.as_ref()));
         let weights = weights.filter(|weight| !(10..=1000).contains(*weight));
-        let weights = weights.map(|weight| format!("{weight} is no weight on a disk: use 10 to 1000"));
+        let weights = weights.map(|weight| format!("{weight} is not a valid disk weight: use 10 to 1000"));
         let paths = self.each.keys().filter(|path| !path.starts_with('/') || path.contains(['\n', '\0']));
         let paths = paths.map(|path| format!("{path:?} is not a disk: write its path, as in /dev/sda"));
         let rates = |disk: &DeviceIoLimits| [disk.read_bytes, disk.write_bytes, disk.reads, disk.writes];
         let still = self.each.iter().filter(|(_, disk)| rates(disk).contains(&Some(0)));
-        let still = still.map(|(path, _)| format!("0 a second of {path} would never end: leave it out for no limit"));
+        let still = still.map(|(path, _)| format!("a rate of 0 would block all I/O on {path}: leave it out for no limit"));
         let many = (self.each.len() > DISKS_MAX).then(|| format!("{} disks are too many: at most {DISKS_MAX}", self.each.len()));
         weights.chain(paths).chain(still).chain(many).collect()
     }

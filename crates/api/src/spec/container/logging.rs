@@ -54,7 +54,7 @@ impl Logging {
     /// Returns one error message for each invalid setting.
     pub fn validate(&self) -> Vec<String> {
         let files = self.files.filter(|files| !(1..=Self::FILES_MAX).contains(files));
-        let files = files.map(|files| format!("a log of {files} files is not kept: use 1 to {}", Self::FILES_MAX));
+        let files = files.map(|files| format!("a log cannot have {files} files: use 1 to {}", Self::FILES_MAX));
         let size = self.file_size.filter(|size| size.0 == 0);
         let tag = self.tag.as_ref().filter(|tag| tag.len() > Self::TAG_MAX || self.render_tag("", "", "").contains("{{"));
         let fields = "{{.Name}}, {{.ID}}, {{.FullID}} or {{.ImageName}}";

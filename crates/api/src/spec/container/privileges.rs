@@ -221,7 +221,7 @@ impl Privileges {
         let devices = self.devices.iter().filter(|device| !device.is_valid());
         let devices = devices.map(|device| {
             let (source, target) = (&device.source, &device.target);
-            format!("device {source:?} on {target:?} is not one: write it as /dev/sda or /dev/sda:/dev/xvda:rw")
+            format!("device {source:?} on {target:?} is not valid: write it as /dev/sda or /dev/sda:/dev/xvda:rw")
         });
         let rules = self.device_rules.iter().filter(|rule| !rule.is_valid());
         let rules = rules.map(|rule| format!("\"{rule}\" is not a rule for devices: write it as in \"c 42:* rmw\""));

@@ -31,7 +31,7 @@ const fn default_mode() -> u32 {
     0o444
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_default_mode(mode: &u32) -> bool {
     *mode == default_mode()
 }
@@ -96,7 +96,7 @@ pub fn validate(files: &[ProjectedFile], on_change: &OnChange) -> Vec<String> {
         OnChange::Exec(command) if command.is_empty() => out.push("the command after a change is empty".to_owned()),
         OnChange::Nothing => {}
         _ if files.iter().all(|file| file.from.key().is_none()) => {
-            out.push("nothing that it is given can change: give it a config or a secret".to_owned());
+            out.push("none of its files can change: give it a config or a secret".to_owned());
         }
         _ => {}
     }
@@ -107,10 +107,10 @@ fn validate_file(file: &ProjectedFile) -> Option<String> {
     let ProjectedFile { path, mode, .. } = file;
     let named = path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")));
     if !named {
-        return Some(format!("{path:?} is no place for a file: use an absolute path, as in /etc/nginx/nginx.conf"));
+        return Some(format!("{path:?} is not a valid file path: use an absolute path, as in /etc/nginx/nginx.conf"));
     }
     (mode & !PERMISSION_BITS != 0)
-        .then(|| format!("mode {mode:o} of {path} has more than who may read, write and run it: use 0 to 777"))
+        .then(|| format!("mode {mode:o} of {path} has bits other than read, write and execute: use 0 to 777"))
 }
 
 #[cfg(test)]
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(validate(&[ProjectedFile { mode: 0o4755, ..good[0].clone() }], &OnChange::Nothing).len(), 1);
         assert_eq!(
             validate(&good[1..], &OnChange::Restart),
-            ["nothing that it is given can change: give it a config or a secret"]
+            ["none of its files can change: give it a config or a secret"]
         );
     }
 }

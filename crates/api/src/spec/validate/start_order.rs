@@ -27,7 +27,7 @@ fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTempl
     let wrong = [
         (container.kind == ContainerKind::System, "is a whole system, which does not end by itself"),
         (probed, "has health checks or probes"),
-        (container.on_change != OnChange::Nothing, "is to be told of changed files"),
+        (container.on_change != OnChange::Nothing, "is to be notified of changed files"),
         (container.foreground.is_some(), "is to run in the foreground"),
         (init && !container.after.is_empty(), "is to wait for others"),
     ];

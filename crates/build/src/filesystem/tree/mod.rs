@@ -411,7 +411,7 @@ impl<'a> Copier<'a> {
     pub fn copy_file(&mut self, from: OwnedFd, to: &Path) -> Result<()> {
         let stat = fstat(&from).map_err(Error::errno(cannot("look at", to)))?;
         if kind(&stat) != SFlag::S_IFREG {
-            return Err(Error::Invalid(format!("what is to be copied to /{} is no file", to.display())));
+            return Err(Error::Invalid(format!("the source for /{} is not a regular file", to.display())));
         }
         if self.link_if_copied(&stat, to)? {
             return Ok(());

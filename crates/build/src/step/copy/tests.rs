@@ -73,7 +73,7 @@ fn a_directory_is_copied_as_its_layers_show_it() {
     let (made, like) = (fs::metadata(into).unwrap(), fs::metadata(fixture.path("high/data")).unwrap());
     assert_eq!((made.uid(), made.gid(), made.mode() & 0o7777), (472, 33, 0o2750));
     assert_eq!(made.mtime(), like.mtime());
-    assert_eq!(fixture.copy_and_list("/link").1, expected, "a link leads within the image");
+    assert_eq!(fixture.copy_and_list("/link").1, expected, "a link resolves within the image");
     assert_eq!(fixture.copy_and_list("/climbing").1, ["hosts: high"], "so does one that would leave it");
     for path in ["/none", "/data/kept", "/none/at/all"] {
         assert_eq!(fixture.copy_and_list(path).1, [""; 0], "{path}");

@@ -87,7 +87,7 @@ pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOn
         return Err(Error::Command { place, command, how, last: ended.last });
     }
     let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
-    let upper = upper.ok_or_else(|| Error::Invalid("what the command changed is gone".to_owned()))?;
+    let upper = upper.ok_or_else(|| Error::Invalid("the command's writable layer no longer exists".to_owned()))?;
     stubs.clear(&upper.path)?;
     let done = then(&upper);
     drop(pod);
@@ -198,7 +198,7 @@ fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str
         return if error.retryable { Err(error.into()) } else { Ok(could_not(error.message)) };
     }
     let console = tools.inspect.attach(pod.id, None, true)?;
-    console.stream.set_read_timeout(Some(CONSOLE_READ_TIMEOUT)).map_err(Error::io("read what the command says"))?;
+    console.stream.set_read_timeout(Some(CONSOLE_READ_TIMEOUT)).map_err(Error::io("read the command's output"))?;
     let ended = output::follow(&console.stream, on_line, &|| session.check_cancelled().is_err())?;
     if ended.code == Some(0) {
         return Ok(ended);

@@ -76,7 +76,7 @@ pub fn follow(mut console: impl Read, on_line: &dyn Fn(&str), is_cancelled: &dyn
             Ok(0) => break,
             Ok(length) => bytes.extend_from_slice(&buffer[..length]),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted) => {}
-            Err(error) => return Err(Error::io("read what the command says")(error)),
+            Err(error) => return Err(Error::io("read the command's output")(error)),
         }
         while let Some((kind, payload)) = next_frame(&mut bytes) {
             match FrameKind::from_byte(kind) {

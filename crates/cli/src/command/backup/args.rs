@@ -288,7 +288,7 @@ impl Keys {
             return Err(Error::usage("there is no terminal to ask for the passphrase: give --passphrase-file"));
         }
         let passphrase = prompt("Passphrase of the repository: ", true).await?;
-        if twice && prompt("Once more: ", true).await? != passphrase {
+        if twice && prompt("Repeat the passphrase: ", true).await? != passphrase {
             return Err(Error::usage("the two passphrases differ: nothing was changed"));
         }
         Ok(Self { passphrase: Some(passphrase), ..self })

@@ -162,7 +162,7 @@ pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
     };
     let plan = plan(&request)?;
     for name in &plan.unused {
-        crate::output::message::note(&format!("nothing in {} asks for --build-arg {name}", request.file));
+        crate::output::message::note(&format!("nothing in {} uses --build-arg {name}", request.file));
     }
     if args.change.dry_run {
         let steps: usize = plan.stages.iter().map(|stage| 1 + stage.instructions.len()).sum();
@@ -226,7 +226,7 @@ async fn pull_base_images(client: &Client, plan: &Plan) -> Result<()> {
         if let Err(error) = image::pull(client, &image::pull_request(&name)).await {
             let here = client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(&name))).await;
             here.map_err(|_| error.clone())?;
-            crate::output::message::note(&format!("image {name} stays as it is here: {}", error.message));
+            crate::output::message::note(&format!("using the cluster's existing image {name}: {}", error.message));
         }
     }
     Ok(())
@@ -285,7 +285,7 @@ async fn send(
     let query = server.map(|server| format!("?server={server}")).unwrap_or_default();
     let target = format!("{}:build{query}", path::IMAGES);
     let (reader, writer): (OwnedFd, OwnedFd) =
-        nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot make a pipe: {error}")))?;
+        nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot create a pipe: {error}")))?;
     let packing = Scope::blocking(move || {
         let mut to = File::from(writer);
         std::io::Write::write_all(&mut to, &member).and_then(|()| pack(to))
@@ -295,7 +295,7 @@ async fn send(
     match packed.map_err(Error::failed)? {
         // A broken pipe only means that the server replied before the upload ended. Its reply is more useful than that error.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            Err(Error::failed(format!("the build's folder cannot be read: {error}")))
+            Err(Error::failed(format!("cannot read the build context: {error}")))
         }
         _ => sent,
     }
@@ -307,7 +307,7 @@ fn resolve_context_dir(path: &Path) -> Result<PathBuf> {
     if found.is_dir() {
         Ok(found)
     } else {
-        Err(Error::usage(format!("{shown} is a file: give the folder it lies in, and -f {shown}")))
+        Err(Error::usage(format!("{shown} is a file: give its directory, and -f {shown}")))
     }
 }
 
@@ -335,7 +335,7 @@ fn default_image_name(folder: &Path) -> Result<String> {
     let name: String = name.chars().map(|c| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' }).collect();
     let name = name.trim_matches(['-', '.', '_']);
     if name.is_empty() {
-        return Err(Error::usage(format!("{} has no name an image could have: give one with -t", folder.display())));
+        return Err(Error::usage(format!("cannot derive an image name from {}: give one with -t", folder.display())));
     }
     Ok(name.to_owned())
 }
@@ -409,7 +409,7 @@ mod tests {
         let name = |text: &str| default_image_name(Path::new(text)).map_err(|error| error.message);
         assert_eq!(name("/src/Web Site").as_deref(), Ok("web-site"));
         assert_eq!(name("/src/.hidden").as_deref(), Ok("hidden"));
-        assert_eq!(name("/").unwrap_err(), "/ has no name an image could have: give one with -t");
+        assert_eq!(name("/").unwrap_err(), "cannot derive an image name from /: give one with -t");
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl CommandsArgs {
             Some("host") => NetworkMode::Host,
             Some(other) => {
                 return Err(Error::not_found(format!("no network {other}"))
-                    .hint("leave --network out: commands have a way out into the world"));
+                    .hint("omit --network: build commands have outbound access by default"));
             }
         };
         Ok(BuildRunOptions {

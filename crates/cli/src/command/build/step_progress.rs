@@ -43,7 +43,7 @@ where
         }
     }
     line.finish();
-    Err(Error::unreachable("the connection broke off before the image was there"))
+    Err(Error::unreachable("the connection closed before the image was ready"))
 }
 
 /// Formats a step or a line of command output. Returns `None` for other progress messages.

@@ -236,7 +236,7 @@ pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
     message::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
     request_image(client, &path, &request, &args.from).await?;
     if !args.start {
-        message::done(&format!("{name} made of {}; start it: roost start {name}", args.from));
+        message::done(&format!("{name} cloned from {}; start it: roost start {name}", args.from));
     } else if !args.change.detach {
         let watch = format!("{}?watch=true", container_path(name.as_str()));
         let (view, _) = progress::wait_until(
@@ -279,8 +279,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     }
     let (image, took) = request_image(client, &path, &request, &args.target).await?;
     let name = snapshot_name(&image);
-    message::done(&format!("{} kept as {name}   {} in {:.1} s", args.target, image.size, took.as_secs_f32()));
-    message::note(&format!("  back: roost snapshot restore {} {name}", args.target));
+    message::done(&format!("{} saved as {name}   {} in {:.1} s", args.target, image.size, took.as_secs_f32()));
+    message::note(&format!("  to restore it: roost snapshot restore {} {name}", args.target));
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
@@ -333,8 +333,8 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
     )
     .await?;
     match changed.summary.len() {
-        1 => message::done(&format!("{} is as it was at {}", args.target, args.name)),
-        _ => message::done(&format!("the own files of {} are restored from {}; for its data, see above", args.target, args.name)),
+        1 => message::done(&format!("{} is restored from snapshot {}", args.target, args.name)),
+        _ => message::done(&format!("the root file system of {} is restored from {}; for its data, see above", args.target, args.name)),
     }
     Ok(0)
 }

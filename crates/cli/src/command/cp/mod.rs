@@ -78,7 +78,7 @@ fn parse_location(text: &OsStr) -> Result<Location> {
         Some(at) if at > 0 && !bytes.starts_with(b"/") && !bytes.starts_with(b".") => {
             let there = text
                 .to_str()
-                .ok_or_else(|| Error::usage(format!("{} is no text (UTF-8): copy the folder it is in", text.display())))?;
+                .ok_or_else(|| Error::usage(format!("{} is not valid UTF-8: copy its parent directory", text.display())))?;
             Ok(Location::Container { target: there[..at].to_owned(), path: there[at + 1..].to_owned() })
         }
         _ => Ok(Location::Local(PathBuf::from(text))),
@@ -129,7 +129,7 @@ pub async fn cp(client: &Client, args: CpArgs) -> Result<u8> {
 /// Writes a path in a container to standard output as a tar archive.
 async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: inside }: ContainerPath<'_>) -> Result<()> {
     if std::io::stdout().is_terminal() {
-        return Err(Error::usage("a tar archive is nothing for a terminal: lead standard output into a file or a program"));
+        return Err(Error::usage("cannot write a tar archive to a terminal: redirect standard output to a file or a program"));
     }
     let broken = |error: std::io::Error| Error::failed(format!("{inside} of {target} cannot be written out: {error}"));
     let (mut body, mut out) = (Box::pin(client.download(&archive_url(target, inside)).await?), tokio::io::stdout());
@@ -140,7 +140,7 @@ async fn write_archive_to_stdout(client: &Client, ContainerPath { target, path: 
 /// Returns the last component of `path`, or a usage error that quotes `what` if there is none.
 fn last_component(path: &Path, what: &str) -> Result<OsString> {
     let name = path.file_name().map(OsStr::to_owned);
-    name.ok_or_else(|| Error::usage(format!("{what:?} names no file or folder: end it with a name")))
+    name.ok_or_else(|| Error::usage(format!("{what:?} names no file or directory: end it with a name")))
 }
 
 /// Whether a path ends in `/.`, which means the contents of the directory, as in cp(1) and Docker.
@@ -203,7 +203,7 @@ impl LocalSource {
             return Ok(Self { parent: parent.to_owned(), target_name: Some(name.clone()), name, is_dir });
         }
         if !is_dir {
-            return Err(Error::usage(format!("{whole} is not a folder: leave out what follows its name")));
+            return Err(Error::usage(format!("{whole} is not a directory: remove the trailing / or /.")));
         }
         let target_name = match means_contents(from.as_os_str()) {
             true => None,
@@ -226,13 +226,13 @@ impl LocalSource {
         match there {
             PathKind::Directory => Ok((inside.to_owned(), self.target_name.clone().unwrap_or_default().into())),
             PathKind::File if self.is_dir => {
-                Err(Error::usage(format!("{inside} is a file in the container: a folder cannot take its place")))
+                Err(Error::usage(format!("{inside} is a file in the container: a directory cannot replace it")))
             }
             PathKind::File if inside.ends_with('/') => {
-                Err(Error::usage(format!("{} is a file in the container, and no folder", inside.trim_end_matches('/'))))
+                Err(Error::usage(format!("{} is a file in the container, not a directory", inside.trim_end_matches('/'))))
             }
             PathKind::Missing if !self.is_dir && inside.ends_with('/') => {
-                Err(Error::not_found(format!("the folder {inside} does not exist in the container")))
+                Err(Error::not_found(format!("the directory {inside} does not exist in the container")))
             }
             _ => {
                 let path = Path::new(inside);
@@ -269,7 +269,7 @@ async fn copy_to_container(client: &Client, from: PathBuf, options: CopyOptions,
 /// Creates a pipe and returns its read and write ends.
 fn pipe() -> Result<(File, File)> {
     let (reader, writer): (OwnedFd, OwnedFd) =
-        nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot make a pipe: {error}")))?;
+        nix::unistd::pipe().map_err(|error| Error::failed(format!("cannot create a pipe: {error}")))?;
     Ok((reader.into(), writer.into()))
 }
 
@@ -277,7 +277,7 @@ async fn copy_from_container(client: &Client, from: ContainerPath<'_>, to: PathB
     let ContainerPath { target, path: inside } = from;
     let whole = to.display().to_string();
     if whole.ends_with('/') && !to.is_dir() && stat_in_container(client, target, inside).await? == PathKind::File {
-        return Err(Error::not_found(format!("the folder {whole} does not exist")));
+        return Err(Error::not_found(format!("the directory {whole} does not exist")));
     }
     let here = LocalDestination { keeps_owners: options.archive, ..LocalDestination::new(inside, &to)? };
     let source = format!("{}&follow={}", archive_url(target, inside), options.follow_link);

@@ -15,7 +15,7 @@ fn local_and_container_paths_are_told_apart() {
     assert_eq!(end("a"), Location::Local("a".into()));
     let latin = |text: &[u8]| super::parse_location(OsStr::from_bytes(text));
     assert!(matches!(latin(b"caf\xe9"), Ok(Location::Local(_))));
-    assert!(latin(b"c1:/caf\xe9").unwrap_err().message.contains("copy the folder it is in"));
+    assert!(latin(b"c1:/caf\xe9").unwrap_err().message.contains("copy its parent directory"));
 }
 
 #[test]

@@ -107,9 +107,9 @@ fn check_servers_exist(name: &Name, spec: &Db, servers: &[ServerView]) -> Result
         (true, Some(replica)) if !has_left(replica) => {
             ("primary", &spec.server, format!("use its replica: roost db promote {name}"))
         }
-        (true, _) => ("primary", &spec.server, format!("make it anew, and restore a backup. First: roost db delete {name}")),
+        (true, _) => ("primary", &spec.server, format!("recreate it, and restore a backup. First: roost db delete {name}")),
         (false, Some(replica)) if has_left(replica) => {
-            ("replica", replica, format!("go on without it: roost db replica {name} none"))
+            ("replica", replica, format!("continue without it: roost db replica {name} none"))
         }
         (false, _) => return Ok(()),
     };
@@ -155,7 +155,7 @@ impl InstanceArgs {
             .await?
             .and_then(|chain| chain.lag)
             .map_or("unknown".to_owned(), |lag| lag.to_string());
-        message::note(&format!("  replica on {to}: lag {lag} behind what it has received. What {from} never sent is not there"));
+        message::note(&format!("  replica on {to}: lag {lag} behind what it has received. It lacks any changes that {from} never sent"));
         tried.summary.iter().skip(1).for_each(|warning| message::note(warning));
         if self.change.dry_run {
             return print_planned_action(&format!("promote the replica of {name} on {to}"));

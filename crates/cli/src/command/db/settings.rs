@@ -124,7 +124,7 @@ impl SettingsArgs {
     /// Parses the settings and reads the certificate.
     pub fn read(&self) -> Result<Changes<'_>> {
         if matches!(self.tls, Some(TlsArg::Off)) && (self.certificate.is_some() || !self.tls_name.is_empty()) {
-            return Err(Error::usage("--tls off does not go with --certificate or --tls-name"));
+            return Err(Error::usage("--tls off cannot be combined with --certificate or --tls-name"));
         }
         let (certificate, key) = (self.certificate.clone(), self.key.clone().or(self.certificate.clone()));
         let files = HttpsArgs { certificate, key, self_signed: false, acme: None, ca: Default::default() };
@@ -205,7 +205,7 @@ fn print_authority(name: &Name, Db { tls, .. }: &Db) -> Result<()> {
         None if tls.mode == TlsMode::Off => {
             Err(Error::not_found(format!("{name} has TLS off")).hint(format!("turn it on: roost db set {name} --tls on")))
         }
-        None => Err(Error::not_found(format!("{name} serves a certificate of yours: clients need the CA that signed it"))),
+        None => Err(Error::not_found(format!("{name} uses a certificate that you supplied: clients need the CA that signed it"))),
     }
 }
 
@@ -248,7 +248,7 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
     }
     let restarts = after.history.restarts != before.history.restarts;
     if restarts {
-        message::note(&format!("  restarting {name}, because the engine cannot take this change while it runs"));
+        message::note(&format!("  restarting {name}, because the engine cannot apply this change while it runs"));
     }
     let reason = match managed_service::wait_until_ready(client, db_ref(name)).await {
         Ok(_) => rejection_reason(client, name).await?,
@@ -265,7 +265,7 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
         spec.tls.custom.take_if(|custom| before.tls.custom.as_ref() != Some(custom));
         Ok(())
     };
-    let error = rolled_back_error(format!("{name} cannot run with this change, so it was taken back"), &reason);
+    let error = rolled_back_error(format!("{name} cannot run with this change, so it was rolled back"), &reason);
     resource::edit(client, db_ref(name), restore, &DryRunArgs { dry_run: false }).await?;
     managed_service::wait_until_ready(client, db_ref(name)).await?;
     Err(error)
@@ -281,7 +281,7 @@ pub fn rolled_back_error(message: String, reason: &str) -> Error {
 /// them.
 async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
     let (stream, mut reason) = (exec_attach::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
-    let unknown = Error::failed(format!("{name} does not say which settings it runs with"));
+    let unknown = Error::failed(format!("{name} did not report which settings it runs with"));
     exec::run(stream, io::empty(), &mut reason).await?.success_or(unknown)?;
     Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
 }

@@ -75,7 +75,7 @@ pub fn catalogue_app(engine: Engine, version: Option<&str>) -> Result<&'static s
     let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
     let Some((.., app)) = known().find(|(_, known, _)| is_meant(known)) else {
         let versions: Vec<&str> = known().map(|(_, version, _)| version).collect();
-        let error = Error::usage(format!("Roost makes images of {} {} only", engine.as_str(), versions.join(" and ")));
+        let error = Error::usage(format!("Roost builds images of {} {} only", engine.as_str(), versions.join(" and ")));
         return Err(error.hint("name an image of another version with --image"));
     };
     Ok(app)

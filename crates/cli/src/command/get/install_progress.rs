@@ -47,7 +47,7 @@ pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result
     }
     match client.send::<(), ()>(Method::DELETE, path, &()).await {
         Ok(()) => following.await,
-        Err(error) if error.kind == Kind::NotFound => Err(Error::failed(format!("getting {app} was interrupted"))),
+        Err(error) if error.kind == Kind::NotFound => Err(Error::failed(format!("installing {app} was interrupted"))),
         Err(error) => Err(error),
     }
 }
@@ -83,7 +83,7 @@ async fn install_with_retries(client: &Client, path: &str, mut request: GetReque
             Attempt::Disconnected(error) => return Err(error),
             Attempt::Finished(Ok(InstallOutcome::Installed(got))) => {
                 let url = got.url.as_ref().map_or_else(String::new, |url| format!(" · {url}"));
-                message::done(&format!("{} is there{url}", got.name));
+                message::done(&format!("{} is installed{url}", got.name));
                 return Ok(InstallOutcome::Installed(Box::new(InstalledApp { secrets: heard.secrets, ..*got })));
             }
             Attempt::Finished(end) => return end,
@@ -118,7 +118,7 @@ async fn try_install(client: &Client, path: &str, request: &GetRequest, state: &
 /// Handles one progress message. Returns the result if it ends the response, or `None` if more messages follow.
 fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
     match line {
-        None => Some(Attempt::Disconnected(Error::unreachable("the connection broke off before the app was there"))),
+        None => Some(Attempt::Disconnected(Error::unreachable("the connection closed before the app was installed"))),
         Some(Err(error)) => Some(Attempt::failed(error)),
         Some(Ok(GetProgress::Done(got))) => Some(Attempt::Finished(Ok(InstallOutcome::Installed(got)))),
         Some(Ok(GetProgress::Would(summary))) => Some(Attempt::Finished(Ok(InstallOutcome::DryRun(summary)))),
@@ -145,7 +145,7 @@ pub async fn ensure_app_image(client: &Client, request: &AppImageRequest) -> Res
             _ => {}
         }
     }
-    name.ok_or_else(|| Error::unreachable("the connection broke off before the image was there"))
+    name.ok_or_else(|| Error::unreachable("the connection closed before the image was ready"))
 }
 
 async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &str, request: &B) -> Result<Lines<GetProgress>> {
@@ -158,7 +158,7 @@ async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &s
 async fn show_image_progress(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgress) {
     let rest = lines.map(|line| match line? {
         GetProgress::Image { progress, .. } => Ok(progress),
-        _ => Err(Error::failed("the image is not there yet, and something else was said")),
+        _ => Err(Error::failed("unexpected message while waiting for the image")),
     });
     let all = stream::iter([Ok(first)]).chain(rest);
     if let Ok((image, took)) = build::follow_on_one_line(all, name).await {

@@ -102,7 +102,7 @@ pub struct LoadArgs {
 /// Runs `roost image export`.
 pub async fn export(client: &Client, args: ExportArgs) -> Result<u8> {
     if args.file.as_os_str() != "-" && args.file.is_file() {
-        return Err(Error::conflict(format!("{} is there already", args.file.display())));
+        return Err(Error::conflict(format!("{} already exists", args.file.display())));
     }
     let format = if args.format == ArchiveFormat::Oci { "oci" } else { "docker-archive" };
     let target = format!("{}/{}/export?format={format}", path::IMAGES, path::segment(&args.image));

@@ -199,7 +199,7 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
 /// packages; all other images are pulled. If the pull fails, returns `missing` with the pull error as a detail.
 pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
     if let Some(request) = base_system(image) {
-        message::note(&format!("image {image} is not there yet: making it from packages"));
+        message::note(&format!("image {image} does not exist yet: building it from packages"));
         return build_base_system(client, &BootstrapRequest { server: server.cloned(), ..request }).await;
     }
     match pull(client, &pull_request(image)).await {
@@ -211,7 +211,7 @@ pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, 
 /// Returns the dry-run summary of a change that needs a missing image first. The image is not fetched, because that would already
 /// be a change.
 pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
-    let first = if is_base_system(image) { format!("make image {image} from packages") } else { format!("pull image {image}") };
+    let first = if is_base_system(image) { format!("build image {image} from packages") } else { format!("pull image {image}") };
     ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
 }
 
@@ -334,7 +334,7 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
             // The request has already waited on the server, so retry without a delay.
             Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
                 if !std::mem::replace(&mut waits, true) {
-                    message::note("waiting for images that are on their way");
+                    message::note("waiting for image transfers to finish");
                 }
             }
             pruned => break pruned?,
@@ -343,7 +343,7 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     if dry_run {
         return print_planned_action(&format!("remove {} names, and content that nothing needs", pruned.names));
     }
-    message::done(&format!("{} names gone, {} freed", pruned.names, pruned.freed));
+    message::done(&format!("{} names removed, {} freed", pruned.names, pruned.freed));
     Ok(0)
 }
 
@@ -385,7 +385,7 @@ async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
     let name = args.name.clone().unwrap_or_else(|| format!("{}/{}", args.distribution, args.release));
     if args.change.dry_run {
         return print_planned_action(&format!(
-            "make image {} of {} {}",
+            "build image {} from {} {}",
             api::image::normalise(&name)?,
             args.distribution,
             args.release

@@ -61,7 +61,7 @@ pub fn print_image_ready(image: &ImageRecord, took: Duration) {
 pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRecord, Duration)> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => Ok((*image, took)),
-        (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => Err(Error::failed(format!("{name} went elsewhere"))),
+        (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => Err(Error::failed(format!("unexpected result for image {name}"))),
     }
 }
 
@@ -96,5 +96,5 @@ async fn draw_progress(mut lines: Lines<ImageProgress>, name: &str, last: &RefCe
             ImageProgress::Done { image } => return Ok((ImageOutcome::Stored(image), line.finish())),
         }
     }
-    Err(Error::unreachable("the connection broke off before the image was there"))
+    Err(Error::unreachable("the connection closed before the image was ready"))
 }

@@ -107,7 +107,7 @@ pub struct VipArgs {
 }
 
 fn parse_weight(text: &str) -> Result<(Name, u16)> {
-    let wrong = || Error::usage(format!("{text:?} is no weight: write a server and a number from 1 to 100, as s1=3"));
+    let wrong = || Error::usage(format!("{text:?} is not a weight: write a server and a number from 1 to 100, as in s1=3"));
     let (server, weight) = text.split_once('=').ok_or_else(wrong)?;
     Ok((Name::parse("server", server)?, weight.parse().map_err(|_| wrong())?))
 }
@@ -124,7 +124,7 @@ impl FromStr for VipArg {
             _ => text
                 .parse()
                 .map(|address| Self(Some(address)))
-                .map_err(|_| Error::usage(format!("{text:?} is no address: write auto, or one as 10.0.0.5"))),
+                .map_err(|_| Error::usage(format!("{text:?} is not an address: write auto, or an address such as 10.0.0.5"))),
         }
     }
 }

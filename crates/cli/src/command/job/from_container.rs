@@ -23,7 +23,7 @@ pub fn apply_flags(mut base: PodTemplate, mut from_flags: PodTemplate, plain: &P
     if from_flags != *plain {
         let text = "a job of a container can change only its networks, ports, variables, labels, mounts, memory, CPUs, health check, \
                     restart policy, timeouts and command";
-        return Err(Error::usage(text).hint("for other flags, make an image of the container first: roost commit"));
+        return Err(Error::usage(text).hint("for other flags, create an image of the container first: roost commit"));
     }
     Ok(base)
 }

@@ -157,7 +157,7 @@ async fn create_job(client: &Client, request: &JobRequest) -> Result<CreateOutco
     let made = match send().await {
         Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
-                let then = format!("make a job of {} instances", request.count);
+                let then = format!("create a job of {} instances", request.count);
                 return Ok(CreateOutcome::DryRun(image::dry_run_with_missing_image(&request.base, then)));
             }
             image::fetch_missing(client, &request.base, None, error).await?;
@@ -205,7 +205,7 @@ async fn wait_and_report(
     message::done(&format!("{name}   {revision}{running}/{count} healthy{completed}   {:.1} s", took.as_secs_f32()));
     placement_lines(&job, format == Format::Wide).iter().for_each(|line| message::note(&format!("  {line}")));
     if asked == JobChange::Revision {
-        message::note(&format!("  back: roost job rollback {name}"));
+        message::note(&format!("  to roll back: roost job rollback {name}"));
     } else if let Ok(version) = client.get::<api::view::Version>(path::VERSION).await {
         message::note(&format!("  name  {name}.{}", version.domain));
     }
@@ -343,7 +343,7 @@ async fn rollback(client: &Client, args: RollbackArgs) -> Result<u8> {
 
 async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
     let name = &args.instance.name;
-    let slot = args.instance.slot.ok_or_else(|| Error::usage(format!("{name} is no instance of a job: write {name}/1")))?;
+    let slot = args.instance.slot.ok_or_else(|| Error::usage(format!("{name} is not an instance of a job: write {name}/1")))?;
     let target = format!("{}/start-empty/{slot}", job_path(name));
     if args.change.dry_run {
         return send_dry_run(client, Route::post(&target), &()).await;

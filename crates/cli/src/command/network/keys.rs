@@ -62,7 +62,7 @@ pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
         return Ok(code);
     }
     let late = |_| {
-        Error::new(Kind::NotPlaced, format!("the key rotation has not finished after {timeout}, and goes on"))
+        Error::new(Kind::NotPlaced, format!("the key rotation has not finished after {timeout}, and continues in the background"))
             .hint("every server has to answer: roost server list, roost network keys")
     };
     tokio::time::timeout(timeout.duration(), wait_for_rotation(client, &request.servers)).await.map_err(late)??;
@@ -80,5 +80,5 @@ async fn wait_for_rotation(client: &Client, names: &[Name]) -> Result<()> {
             return Ok(());
         }
     }
-    Err(Error::unreachable("the manager has stopped; the key rotation goes on when it is back"))
+    Err(Error::unreachable("the manager has stopped; the key rotation continues when it is back"))
 }

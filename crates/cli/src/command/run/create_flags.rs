@@ -59,7 +59,7 @@ impl CreateFlags {
         }
         let mut mounts = request.spec.template.containers.iter().flat_map(|container| &container.mounts);
         if mounts.any(|mount| mount.source.ends_with("/docker.sock") && !std::path::Path::new(&mount.source).exists()) {
-            message::note("there is no docker here: what speaks to its socket finds nobody there");
+            message::note("there is no docker here: programs that use its socket cannot connect");
         }
         if request.dry_run {
             return Ok(request);
@@ -102,7 +102,7 @@ impl CreateFlags {
         let shown = file.display().to_string();
         let write = |mut out: std::fs::File| std::io::Write::write_all(&mut out, name.as_str().as_bytes());
         std::fs::File::create_new(file).and_then(write).map_err(|error| match error.kind() {
-            std::io::ErrorKind::AlreadyExists => Error::conflict(format!("{shown} is there already: choose another --cidfile")),
+            std::io::ErrorKind::AlreadyExists => Error::conflict(format!("{shown} already exists: choose another --cidfile")),
             _ => read_error(&shown, &error),
         })
     }

@@ -119,12 +119,12 @@ pub fn parse_server_and_name(name: &str, server_flag: Option<Name>) -> Result<(O
     if let (Some(a), Some(b)) = (&server, &server_flag)
         && a != b
     {
-        return Err(Error::usage(format!("the server is said twice: {a} and {b}")));
+        return Err(Error::usage(format!("two different servers are given: {a} and {b}")));
     }
     let plain = api::primitives::name::host_label(name);
     let parsed = Name::parse("container", &plain).or_else(|_| Name::parse("container", name))?;
     if plain != name {
-        message::note(&format!("{name} is called {plain} here, for names are those of hosts; both lead to it"));
+        message::note(&format!("{name} is called {plain} here, because names must be valid host names; both names refer to it"));
     }
     Ok((server.or(server_flag), parsed))
 }
@@ -147,7 +147,7 @@ pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
         return print_dry_run(&changed);
     }
     args.making.write_cidfile(&name)?;
-    message::done(&format!("{name} made; start it: roost start {name}"));
+    message::done(&format!("{name} created; start it: roost start {name}"));
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
@@ -208,7 +208,7 @@ async fn create_container(
     let made = match first {
         Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
-                return Ok(image::dry_run_with_missing_image(&image, format!("make container {}", request.spec.name)));
+                return Ok(image::dry_run_with_missing_image(&image, format!("create container {}", request.spec.name)));
             }
             fetching.set(true);
             let obtained = image::fetch_missing(client, &image, request.spec.server.as_ref(), error);
@@ -230,7 +230,7 @@ async fn create_container(
 }
 
 fn image_timeout_error(image: &str, timeout: Span) -> Error {
-    Error::not_placed(format!("image {image} was not there after {timeout}"))
+    Error::not_placed(format!("image {image} was not available after {timeout}"))
 }
 
 /// Runs `roost run`.

@@ -137,7 +137,7 @@ async fn detect_form_by_pulling(client: &Client, first: &str, second: &str) -> R
         return Ok(Form::Image);
     }
     let neither = |mut error: Error| {
-        error.details.push(format!("and {first} is no image either, if that was meant to be one"));
+        error.details.push(format!("and {first} is not an image either, if that was meant to be one"));
         error
     };
     image::fetch_missing(client, second, None, no(second)).await.map(|()| Form::Named).map_err(neither)

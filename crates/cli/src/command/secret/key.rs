@@ -122,7 +122,7 @@ async fn rotate(client: &Client, force: bool, args: &ChangeArgs) -> Result<u8> {
         return Ok(0);
     }
     let late = |_| {
-        Error::new(Kind::NotPlaced, format!("the rotation has not finished after {}, and goes on", args.timeout))
+        Error::new(Kind::NotPlaced, format!("the rotation has not finished after {}, and continues in the background", args.timeout))
             .hint("see: roost secret key show")
     };
     let view = tokio::time::timeout(args.timeout.duration(), wait_for_rotation(client)).await.map_err(late)??;
@@ -139,7 +139,7 @@ async fn wait_for_rotation(client: &Client) -> Result<KeyringView> {
     let mut said = 0;
     loop {
         let view: KeyringView =
-            client.get(KEYRING).await.map_err(|error| error.hint("the rotation goes on when the manager is back"))?;
+            client.get(KEYRING).await.map_err(|error| error.hint("the rotation continues when the manager is back"))?;
         if !view.rotating {
             return Ok(view);
         }
@@ -172,7 +172,7 @@ impl PassphraseArgs {
             return Ok(Passphrase { passphrase: crate::input::passphrase(self.file.as_deref().unwrap_or("-"))? });
         }
         let passphrase = prompt("Recovery passphrase: ", true).await?;
-        if twice && prompt("Once more: ", true).await? != passphrase {
+        if twice && prompt("Repeat the passphrase: ", true).await? != passphrase {
             return Err(Error::usage("the two passphrases differ: nothing was changed"));
         }
         Ok(Passphrase { passphrase })

@@ -24,7 +24,7 @@ impl ConfirmArgs {
         }
         message::note(&format!("This will:\n  {}", plan.join("\n  ")));
         if !self.yes && !terminal::is_interactive() {
-            return Err(Error::usage("there is no terminal to ask at: add -y to agree"));
+            return Err(Error::usage("there is no terminal to ask for confirmation: add -y to agree"));
         }
         if !self.yes && !matches!(command::login::prompt("Continue? [y/N] ", false).await?.trim(), "y" | "Y" | "yes") {
             return Err(Error::failed("nothing was changed"));

@@ -224,7 +224,7 @@ async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
     let mut seen = client.lines::<ServerView>(Method::GET, &watch, None, &[]).await?;
     while let Some(server) = seen.next().await.transpose()? {
         if !server.spec.draining {
-            return Ok(Error::conflict(format!("{name} takes instances again: somebody has undrained it")));
+            return Ok(Error::conflict(format!("{name} takes instances again: it was undrained in the meantime")));
         }
     }
     std::future::pending().await
@@ -265,6 +265,6 @@ async fn this_server(client: &Client) -> Result<Name> {
     match (own, servers.as_slice()) {
         (Some(server), _) => Ok(server.spec.name.clone()),
         (None, [only]) => Ok(only.spec.name.clone()),
-        _ => Err(Error::usage("say which server: roost server set-subnet <server> <subnet>")),
+        _ => Err(Error::usage("specify the server: roost server set-subnet <server> <subnet>")),
     }
 }

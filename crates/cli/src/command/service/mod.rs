@@ -198,7 +198,7 @@ impl FromStr for HostPortArg {
     fn from_str(text: &str) -> Result<Self> {
         match text.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() => Ok(Self { host: host.to_owned(), port: port.parse::<PortNumberArg>()?.0 }),
-            _ => Err(Error::usage(format!("{text:?} is no address with a port: write it as in 10.0.7.10:9000"))),
+            _ => Err(Error::usage(format!("{text:?} is not an address with a port: write it as in 10.0.7.10:9000"))),
         }
     }
 }

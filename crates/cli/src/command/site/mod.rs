@@ -200,7 +200,7 @@ async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
     let ((host, path), name) = (split_url(&args.url), &args.webserver);
     if !path.is_empty() && (args.auth.is_some() || args.rate.is_some() || args.max_body.is_some()) {
         return Err(Error::usage(format!(
-            "--auth, --rate and --max-body hold for all of {host}: give them without the path {path}"
+            "--auth, --rate and --max-body apply to all of {host}: give them without the path {path}"
         )));
     }
     let asked = args.apply_strip_prefix(args.site(&host)?, path)?;
@@ -322,7 +322,7 @@ fn read_users_file(file: &str) -> Result<Secret> {
     let text = crate::input::text(file)?;
     let lines: Vec<&str> = api::primitives::text::entries(&text, file)?.iter().map(|entry| entry.text).collect();
     if lines.is_empty() || !lines.iter().all(|line| line.split_once(':').is_some_and(|(_, hash)| hash.starts_with(['$', '{']))) {
-        return Err(Error::usage(format!("{file} needs lines USER:HASH: make a hash with openssl passwd -6")));
+        return Err(Error::usage(format!("{file} needs lines USER:HASH: create a hash with openssl passwd -6")));
     }
     Ok(managed_service::secret(lines.join("\n") + "\n"))
 }

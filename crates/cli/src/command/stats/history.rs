@@ -48,7 +48,7 @@ impl Range {
 }
 
 /// Formats thousandths of a core as a percentage.
-#[allow(clippy::cast_precision_loss, reason = "nobody has so many cores")]
+#[allow(clippy::cast_precision_loss, reason = "core counts are far too small to lose precision")]
 fn percent(milli: u64) -> String {
     format!("{:.1}%", milli as f64 / 10.0)
 }
@@ -221,7 +221,7 @@ mod tests {
     fn bars_are_positioned_by_time() {
         let bars = |samples: &[Sample]| sparkline(samples, Timestamp(START), Timestamp(START + 4 * MINUTE), 4);
         assert_eq!(bars(&samples(0, &[0, 0, 0, 0, 1000, 1000, 1000, 1000, 500, 500, 500, 500])), "▁█▄");
-        assert_eq!(bars(&samples(3, &[1, 2])), "   ▁", "it began late, and idles");
+        assert_eq!(bars(&samples(3, &[1, 2])), "   ▁", "the container started late, and is idle");
         assert_eq!(bars(&[]), "");
     }
 
@@ -240,7 +240,7 @@ mod tests {
         let wide = summary_rows(all(), Some(10));
         assert_eq!(said(&wide[0]), "busy s1 100.0% 110.0% 1000M 1.1G █");
         assert_eq!(said(&wide[1]), "new s1 - - - - ");
-        assert_eq!(summary_rows(all(), None)[0].bars, "", "where nobody looks, or a file is written");
+        assert_eq!(summary_rows(all(), None)[0].bars, "", "no bars when the output is not a terminal");
         let json = output::json(&wide).unwrap();
         assert!(json.contains("\"cpu_milli\": 1100") && !json.contains("bars"), "{json}");
     }

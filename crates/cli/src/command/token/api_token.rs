@@ -47,11 +47,11 @@ pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_
     let BearerArgs { role, link, description, addresses, repositories } = args;
     let role = role.ok_or_else(|| Error::usage("an API token needs --role"))?;
     if dry_run {
-        return print_planned_action(&format!("make a token with the role {role}"));
+        return print_planned_action(&format!("create a token with the role {role}"));
     }
     let grant = ApiGrant { role, description: description.unwrap_or_default(), repositories, addresses };
     let token: Token = client.send(Method::POST, path::TOKENS, &serde_json::json!({"valid": valid, "api": grant})).await?;
-    let made = token.api.ok_or_else(|| Error::failed("the manager made no API token"))?;
+    let made = token.api.ok_or_else(|| Error::failed("the manager returned no API token"))?;
     let line = made.link.unwrap_or_default();
     output::print(&format!("{}\n", if link { line.clone() } else { token.token.unwrap_or_default() }))?;
     message::note(&format!("token {}   role {}   expires {}   it is shown only once", token.id, grant.role, token.expires));

@@ -82,10 +82,10 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
             api_token::create(client, args.bearer, args.valid, args.change.dry_run).await
         }
         TokenCommand::Create(args) if args.change.dry_run && args.registry => {
-            print_planned_action("make a token for the registry")
+            print_planned_action("create a token for the registry")
         }
         TokenCommand::Create(args) if args.change.dry_run => {
-            print_planned_action(&format!("make a token for {} servers", args.uses))
+            print_planned_action(&format!("create a token for {} servers", args.uses))
         }
         TokenCommand::Create(args) => {
             let access = if args.push { Access::Push } else { Access::Pull };

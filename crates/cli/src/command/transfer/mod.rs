@@ -87,7 +87,7 @@ pub struct PushImageOrContainerArgs {
 /// Example: roost pull s2:db db-test
 #[derive(Args)]
 #[command(mut_arg("image", |arg| arg.index(1).value_name("SOURCE").help("SERVER:CONTAINER, or an image")))]
-#[command(mut_arg("server", |arg| arg.help("The server that pulls it")))]
+#[command(mut_arg("server", |arg| arg.help("The server that pulls the image or receives the container")))]
 pub struct PullImageOrContainerArgs {
     #[command(flatten)]
     args: image::PullArgs,

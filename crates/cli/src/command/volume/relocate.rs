@@ -55,7 +55,7 @@ async fn poll_volume(
     };
     let outcome = timeout(limit.duration(), looks).await;
     line.finish();
-    let late = Error::not_placed(format!("volume {name} is not ready after {limit}; the work goes on"));
+    let late = Error::not_placed(format!("volume {name} is not ready after {limit}; the operation continues in the background"));
     outcome.map_err(|_| Error { details: said, ..late }.hint(format!("see: roost volume show {name}")))?
 }
 

@@ -110,7 +110,7 @@ async fn supervise(control: &Control, record: &AppRecord, making: &PendingInstal
     };
     install.outcome.send_replace(Some(outcome));
     while let Err(error) = mark_finished(control, record).await {
-        tracing::warn!(%name, %error, "that an app is made is not written down yet");
+        tracing::warn!(%name, %error, "cannot record the end of an app's installation yet");
         tokio::time::sleep(RETRY_DELAY).await;
     }
     control.installs.remove(name);
@@ -152,7 +152,7 @@ async fn wait_for_container(control: &Control, name: &Name) -> Result<()> {
             let _ = changed.await;
         } else if timeout(SILENCE_TIMEOUT, changed).await.is_err() {
             let server = seen.server.as_ref().map_or("its server", Name::as_str);
-            return Err(Error::unreachable(format!("{server} does not answer: nobody hears whether {name} runs")));
+            return Err(Error::unreachable(format!("{server} does not answer: it is unknown whether {name} runs")));
         }
     }
 }

@@ -153,7 +153,7 @@ fn admit(state: &ClusterState, record: &AppRecord) -> api::Result<AppRecord> {
     let before = state.apps.get(name).map_or(0, |before| before.generation);
     if record.generation != before + 1 {
         return Err(
-            Error::conflict(format!("app {name} is being got by somebody else")).hint("repeat the command when they are done")
+            Error::conflict(format!("app {name} is being installed by another request")).hint("repeat the command when that is done")
         );
     }
     let volumes = volumes_of(record);
@@ -197,7 +197,7 @@ async fn delete_app(
     let changed = change(&control, query.dry_run, |cached| {
         let now = find_unused_record(cached, &name)?;
         if now.generation != record.generation {
-            return Err(Error::conflict(format!("app {name} is being got by somebody else")));
+            return Err(Error::conflict(format!("app {name} is being installed by another request")));
         }
         Ok(Decision::with_summary(format!("forget app {name}"))
             .delete(cached, store_key::for_name(store_key::APPS, &name))

@@ -220,7 +220,7 @@ async fn wait_for_copies(control: &Control, image: &ImageRecord, progress: &Prog
     }
     drop(progress.try_send(ImageProgress::Working { message: "copying it to other servers".to_owned() }));
     if timeout(COPY_TIMEOUT, listen.wait_for(copied)).await.is_err() {
-        tracing::info!(image = image.name, "copies take longer than is waited for them");
+        tracing::info!(image = image.name, "timed out waiting for the image to be copied");
     }
 }
 

@@ -87,7 +87,7 @@ pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuer
     control.scope.job(async move {
         let _ = sender.send(prune_all_servers(&own, alone).await);
     });
-    let freed = receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; what it began goes on"))?;
+    let freed = receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; the servers continue pruning"))?;
     Ok(Json(Pruned { names, freed }))
 }
 
@@ -123,14 +123,14 @@ async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -
     let leaving = swept.into_iter().map(|(server, left)| async move {
         let freed = match left {
             Ok(mut left) => {
-                let late = |_| Some(Err(Error::unreachable("it is still at it")));
+                let late = |_| Some(Err(Error::unreachable("it is still deleting content")));
                 let line = timeout(DELETE_TIMEOUT, left.next()).await.unwrap_or_else(late);
                 line.unwrap_or_else(|| Err(Error::unreachable("it went away")))
             }
             Err(error) => Err(error),
         };
         freed.unwrap_or_else(|error| {
-            tracing::warn!(%server, %error, "content is not known to be gone");
+            tracing::warn!(%server, %error, "cannot confirm that unused content was deleted");
             0
         })
     });

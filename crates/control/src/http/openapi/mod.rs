@@ -72,16 +72,16 @@ use serde_json::{Map, Value, json};
 /// The table of operations. Each has a method, a path, an id for generated clients, a summary, and its request and response
 /// types.
 const OPERATIONS: &[Operation] = &[
-    get("/v1/version", "version", "Who answers").answers::<Version>(),
+    get("/v1/version", "version", "Show the manager's version and the cluster's name").answers::<Version>(),
     get("/v1/whoami", "whoami", "Show the caller's role and the CA certificate").answers::<api::view::Whoami>(),
-    get("/v1/openapi.json", "describe", "This description").answers::<Map<String, Value>>(),
+    get("/v1/openapi.json", "describe", "Get this OpenAPI description").answers::<Map<String, Value>>(),
     get("/metrics", "metrics", "Prometheus metrics").answers_text(),
     post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinResponse>(),
-    get("/v1/join/binary", "download_binary", "The manager's binary; needs credentials, or the header Roost-Join-Secret")
+    get("/v1/join/binary", "download_binary", "Download the manager's binary; needs credentials, or the header Roost-Join-Secret")
         .answers_bytes(),
-    get("/v1/installer", "show_installer", "What a new server has to match").answers::<api::cluster::install::Installer>(),
+    get("/v1/installer", "show_installer", "Show the version and settings that a new server must match").answers::<api::cluster::install::Installer>(),
     get("/v1/tokens", "list_tokens", "List tokens").answers::<Vec<Token>>(),
-    post("/v1/tokens", "create_token", "Make a token").takes::<Grant>().answers::<Token>(),
+    post("/v1/tokens", "create_token", "Create a token").takes::<Grant>().answers::<Token>(),
     delete("/v1/tokens/{id}", "revoke_token", "Revoke a token").query::<DryRun>().answers::<ChangeSummary>(),
     get("/v1/servers", "list_servers", "List servers").watched::<Vec<ServerView>>(),
     get("/v1/servers/{name}", "show_server", "Show a server").answers::<ServerView>(),
@@ -90,109 +90,109 @@ const OPERATIONS: &[Operation] = &[
         .takes::<ServerSettingsRequest>()
         .answers::<ChangeSummary>(),
     delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<RemoveQuery>().answers::<ChangeSummary>(),
-    post("/v1/servers/{name}/drain", "drain_server", "Move its instances away").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/servers/{name}/undrain", "undrain_server", "Let it take instances again")
+    post("/v1/servers/{name}/drain", "drain_server", "Move a server's instances to other servers").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/servers/{name}/undrain", "undrain_server", "Let a drained server accept instances again")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
     get("/v1/containers", "list_containers", "List containers and instances").listed::<ContainerView>(),
-    post("/v1/containers", "create_container", "Make a container").takes::<ContainerRequest>().answers::<ChangeSummary>(),
+    post("/v1/containers", "create_container", "Create a container").takes::<ContainerRequest>().answers::<ChangeSummary>(),
     get("/v1/containers/{target}", "show_container", "Show a container").watched::<ContainerView>(),
-    get("/v1/containers/{target}/detail", "inspect_container", "Show a container with all it was made of")
+    get("/v1/containers/{target}/detail", "inspect_container", "Show a container with its full configuration")
         .answers::<ContainerDetail>(),
     delete("/v1/containers/{target}", "remove_container", "Remove a container").query::<RemoveQuery>().answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/start", "start_container", "Start it").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/stop", "stop_container", "Stop it").query::<StopQuery>().answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/restart", "restart_container", "Restart it").query::<StopQuery>().answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/freeze", "freeze_container", "Hold its processes still")
+    post("/v1/containers/{target}/start", "start_container", "Start a container").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/stop", "stop_container", "Stop a container").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/restart", "restart_container", "Restart a container").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/freeze", "freeze_container", "Freeze a container's processes")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/unfreeze", "unfreeze_container", "Let them go on").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/rename", "rename_container", "Give it another name")
+    post("/v1/containers/{target}/unfreeze", "unfreeze_container", "Resume a frozen container").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/rename", "rename_container", "Rename a container")
         .query::<DryRun>()
         .takes::<RenameContainerRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/publish", "publish_port", "Lead a port to it or to a job, or no longer")
+    post("/v1/containers/{target}/publish", "publish_port", "Publish or unpublish a port of a container or job")
         .query::<DryRun>()
         .takes::<PublishPortRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/offers", "offer", "Offer a service of it or of a job, check it, or no longer")
+    post("/v1/containers/{target}/offers", "offer", "Add or remove a service or check of a container or job")
         .query::<DryRun>()
         .takes::<OfferChange>()
         .answers::<ChangeSummary>(),
     get("/v1/services", "list_services", "List services and checks").answers::<Vec<ServiceView>>(),
-    post("/v1/services", "publish_service", "Make a service or a check outside of containers known")
+    post("/v1/services", "publish_service", "Register an external service or check")
         .takes::<PublishRequest>()
         .answers::<ChangeSummary>(),
-    delete("/v1/services/{name}", "withdraw_service", "Withdraw what was published")
+    delete("/v1/services/{name}", "withdraw_service", "Deregister an external service or check")
         .query::<WithdrawQuery>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/networks", "join_network", "Join a network with it or a job while it runs, or leave one")
+    post("/v1/containers/{target}/networks", "join_network", "Attach a running container or job to a network, or detach it")
         .query::<DryRun>()
         .takes::<NetworkAttachRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/address", "set_address", "Give it a static address")
+    post("/v1/containers/{target}/address", "set_address", "Give a container a static address")
         .query::<DryRun>()
         .takes::<SetAddressRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/limits", "limit_container", "Change what it may use, without a restart")
+    post("/v1/containers/{target}/limits", "limit_container", "Change a container's resource limits without a restart")
         .query::<DryRun>()
         .takes::<LimitsRequest>()
         .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/kill", "kill_container", "Send a signal").query::<KillQuery>().answers::<()>(),
     post("/v1/containers/{target}/exec", "exec", "Run a command").takes::<ExecRequest>().upgrades(),
-    post("/v1/containers/{target}/attach", "attach", "Connect to its program").may_take::<AttachRequest>().upgrades(),
-    get("/v1/containers/{target}/logs", "logs", "Lines of output").query::<LogQuery>().lines::<LogLine>(),
-    get("/v1/containers/{target}/archive", "download", "A path inside, as tar").query::<ArchiveQuery>().answers_tar(),
-    put("/v1/containers/{target}/archive", "upload", "Unpack a tar inside").query::<ArchiveQuery>().takes_tar().answers::<()>(),
-    get("/v1/containers/{target}/size", "size", "What it has on disk, which is weighed now").answers::<SizeView>(),
-    get("/v1/containers/{target}/diff", "diff", "What it changed of its image's files")
+    post("/v1/containers/{target}/attach", "attach", "Attach to a container's main process").may_take::<AttachRequest>().upgrades(),
+    get("/v1/containers/{target}/logs", "logs", "Read a container's logs").query::<LogQuery>().lines::<LogLine>(),
+    get("/v1/containers/{target}/archive", "download", "Download a path from a container as a tar archive").query::<ArchiveQuery>().answers_tar(),
+    put("/v1/containers/{target}/archive", "upload", "Unpack a tar archive into a container").query::<ArchiveQuery>().takes_tar().answers::<()>(),
+    get("/v1/containers/{target}/size", "size", "Measure a container's disk usage").answers::<SizeView>(),
+    get("/v1/containers/{target}/diff", "diff", "List the files that a container has changed relative to its image")
         .query::<ContainerQuery>()
         .answers::<Vec<FileChange>>(),
-    post("/v1/containers/{target}/commit", "commit_container", "Make an image of it as it stands")
+    post("/v1/containers/{target}/commit", "commit_container", "Create an image from a container's current files")
         .takes::<CommitRequest>()
         .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
-    post("/v1/containers/{target}/clone", "clone_container", "Make a container of it as it stands")
+    post("/v1/containers/{target}/clone", "clone_container", "Clone a container with its current files")
         .takes::<CloneRequest>()
         .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
-    get("/v1/containers/{target}/schedule", "show_schedule", "Show its snapshot schedule").answers::<ContainerSchedule>(),
-    put("/v1/containers/{target}/schedule", "set_schedule", "Set its snapshot schedule")
+    get("/v1/containers/{target}/schedule", "show_schedule", "Show a container's snapshot schedule").answers::<ContainerSchedule>(),
+    put("/v1/containers/{target}/schedule", "set_schedule", "Set a container's snapshot schedule")
         .query::<DryRun>()
         .takes::<ContainerSchedule>()
         .answers::<ChangeSummary>(),
-    get("/v1/containers/{target}/snapshots", "list_snapshots", "List its snapshots").answers::<Vec<ImageRecord>>(),
-    post("/v1/containers/{target}/snapshots", "take_snapshot", "Keep its files as they are")
+    get("/v1/containers/{target}/snapshots", "list_snapshots", "List a container's snapshots").answers::<Vec<ImageRecord>>(),
+    post("/v1/containers/{target}/snapshots", "take_snapshot", "Take a snapshot of a container")
         .takes::<SnapshotRequest>()
         .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
     delete("/v1/containers/{target}/snapshots/{name}", "delete_snapshot", "Delete a snapshot")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Put it back as it was")
+    post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Restore a container from a snapshot")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
-    post("/v1/containers/{target}/transfer", "transfer_container", "Begin to move or copy it to a server")
+    post("/v1/containers/{target}/transfer", "transfer_container", "Start moving or copying a container to a server")
         .takes::<TransferRequest>()
         .answers::<TransferAccepted>(),
     get("/v1/transfers", "list_transfers", "List moves and copies of containers").watched::<Vec<TransferView>>(),
     get("/v1/transfers/{id}", "show_transfer", "Show a move or copy").watched::<TransferView>(),
     delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<DryRun>().answers::<ChangeSummary>(),
-    get("/v1/stats", "stats", "Use of resources of every instance, now and lately")
+    get("/v1/stats", "stats", "Show the current and recent resource usage of every instance")
         .query::<StatsQuery>()
         .answers::<Vec<StatsView>>(),
     get("/v1/jobs", "list_jobs", "List jobs").listed::<JobView>(),
-    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<JobCreated>(),
+    post("/v1/jobs", "create_job", "Create a job").takes::<JobRequest>().answers::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watched::<JobView>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().answers::<ChangeSummary>(),
     post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").takes::<ScaleRequest>().answers::<ChangeSummary>(),
     post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")
         .takes::<UpgradeRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance begin with empty volumes elsewhere")
+    post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance start on another server with empty volumes")
         .query::<DryRun>()
         .answers::<ChangeSummary>(),
-    post("/v1/jobs/{name}/follow", "follow_image", "Let a job follow its image's tag, or no longer")
+    post("/v1/jobs/{name}/follow", "follow_image", "Turn automatic upgrades to a job's image tag on or off")
         .query::<DryRun>()
         .takes::<FollowRequest>()
         .answers::<ChangeSummary>(),
@@ -206,8 +206,8 @@ const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .takes::<TagImageRequest>()
         .answers::<ChangeSummary>(),
-    post("/v1/images:import", "import_image", "Take in an archive").query::<ImportQuery>().takes_tar().lines::<ImageProgress>(),
-    post("/v1/images:load", "load_images", "Take in every image of an archive")
+    post("/v1/images:import", "import_image", "Import an image from an archive").query::<ImportQuery>().takes_tar().lines::<ImageProgress>(),
+    post("/v1/images:load", "load_images", "Load every image in an archive")
         .query::<ImportQuery>()
         .takes_tar()
         .lines::<ImageProgress>(),
@@ -216,56 +216,56 @@ const OPERATIONS: &[Operation] = &[
         .takes_tar()
         .lines::<ImageProgress>(),
     post("/v1/images:pull", "pull_image", "Pull from a registry").takes::<PullRequest>().lines::<ImageProgress>(),
-    post("/v1/images:tags", "list_tags", "Tags that a registry has of an image").takes::<PullRequest>().answers::<Vec<String>>(),
-    post("/v1/images:bootstrap", "bootstrap_image", "Make a base system from packages")
+    post("/v1/images:tags", "list_tags", "List an image's tags in its registry").takes::<PullRequest>().answers::<Vec<String>>(),
+    post("/v1/images:bootstrap", "bootstrap_image", "Create a base image from a distribution's packages")
         .takes::<BootstrapRequest>()
         .lines::<ImageProgress>(),
     post("/v1/images:push", "push_image", "Push to a registry").takes::<PushRequest>().lines::<ImageProgress>(),
-    post("/v1/images:prune", "prune_images", "Remove content that nothing needs").query::<PruneQuery>().answers::<Pruned>(),
-    get("/v1/images/{name}/history", "image_history", "By which steps an image was made").answers::<Vec<HistoryEntry>>(),
-    get("/v1/images/{name}/export", "export_image", "An image as an archive").query::<ExportQuery>().answers_tar(),
-    get("/v1/apps", "list_apps", "List apps of the store that were got, without their secrets").answers::<Vec<AppRecord>>(),
-    get("/v1/apps/{name}", "show_app", "Show an app that was got, with its secrets").answers::<AppRecord>(),
-    post("/v1/images:app", "get_app_image", "Have the image of an app of the store: pulled, or made of packages")
+    post("/v1/images:prune", "prune_images", "Remove unused image content").query::<PruneQuery>().answers::<Pruned>(),
+    get("/v1/images/{name}/history", "image_history", "Show the steps that built an image").answers::<Vec<HistoryEntry>>(),
+    get("/v1/images/{name}/export", "export_image", "Export an image as an archive").query::<ExportQuery>().answers_tar(),
+    get("/v1/apps", "list_apps", "List installed apps, without their secrets").answers::<Vec<AppRecord>>(),
+    get("/v1/apps/{name}", "show_app", "Show an installed app, with its secrets").answers::<AppRecord>(),
+    post("/v1/images:app", "get_app_image", "Pull an app's image, or build it from packages")
         .takes::<AppImageRequest>()
         .lines::<GetProgress>(),
-    post("/v1/apps/{name}/get", "get_app", "Get an app of the store, with all that belongs to it")
+    post("/v1/apps/{name}/get", "get_app", "Install an app from the app store, with all its parts")
         .takes::<GetRequest>()
         .lines::<GetProgress>(),
-    delete("/v1/apps/{name}/get", "give_up_app", "Give up an app that is being got; answers when nothing of it is left")
+    delete("/v1/apps/{name}/get", "give_up_app", "Cancel an app's installation and wait for its rollback")
         .answers::<()>(),
     put("/v1/apps/{name}", "put_app", "Store an app's record; use get_app instead")
         .query::<DryRun>()
         .takes::<AppRecord>()
         .answers::<ChangeSummary>()
         .deprecated(),
-    delete("/v1/apps/{name}", "delete_app", "Forget an app, and remove its volumes")
+    delete("/v1/apps/{name}", "delete_app", "Delete an app's record and its volumes")
         .query::<DeleteAppQuery>()
         .answers::<ChangeSummary>(),
-    get("/v1/registry", "show_registry", "Where the registry is, and what is set").answers::<RegistryView>(),
-    patch("/v1/registry", "set_registry", "Set what everybody may do at the registry, and how others are reached")
+    get("/v1/registry", "show_registry", "Show the registry's addresses and settings").answers::<RegistryView>(),
+    patch("/v1/registry", "set_registry", "Configure anonymous pulls and access to external registries")
         .query::<DryRun>()
         .takes::<RegistryChange>()
         .answers::<ChangeSummary>(),
-    post("/v1/registry/login", "try_login", "Ask a registry elsewhere whether it takes a login")
+    post("/v1/registry/login", "try_login", "Test a login at an external registry")
         .takes::<LoginRequest>()
         .answers::<()>(),
-    post("/v1/discovery", "change_discovery", "Register services, write keys, take locks: each is decided after those before it")
+    post("/v1/discovery", "change_discovery", "Register services, write keys and acquire locks, in the given order")
         .takes::<Vec<Command>>()
         .answers::<Vec<Outcome>>(),
-    get("/v1/discovery", "follow_discovery", "All that service discovery knows, then each change of it")
+    get("/v1/discovery", "follow_discovery", "Stream the full discovery state, then each change")
         .query::<FollowDiscoveryQuery>()
         .lines::<Batch>(),
-    get("/v1/events", "events", "What happened").query::<EventsQuery>().answers::<Vec<Event>>().lines::<Event>(),
-    get("/v1/why/{target}", "why", "Why something is as it is").answers::<Explanation>(),
+    get("/v1/events", "events", "List or follow events").query::<EventsQuery>().answers::<Vec<Event>>().lines::<Event>(),
+    get("/v1/why/{target}", "why", "Explain the state of a container, instance or job").answers::<Explanation>(),
     get("/v1/networks:check", "check_network", "Find the broken hop between servers or containers")
         .query::<PathCheckQuery>()
         .answers::<Vec<PathCheckView>>(),
-    post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set at which age")
+    post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set their rotation interval")
         .query::<DryRun>()
         .takes::<RotateRequest>()
         .answers::<ChangeSummary>(),
-    get("/v1/keyring", "show_keyring", "State of the keys that secrets are encrypted with").answers::<KeyringView>(),
+    get("/v1/keyring", "show_keyring", "Show the state of the keys that encrypt secrets").answers::<KeyringView>(),
     post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key")
         .query::<RotateKeyringQuery>()
         .answers::<ChangeSummary>(),
@@ -277,12 +277,12 @@ const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .takes::<Passphrase>()
         .answers::<ChangeSummary>(),
-    get("/v1/configs/{name}/versions", "config_versions", "List the kept versions of a config")
+    get("/v1/configs/{name}/versions", "config_versions", "List the stored versions of a config")
         .answers::<Vec<api::resource::Record>>(),
     post("/v1/configs/{name}/rollback", "rollback_config", "Restore an earlier text")
         .query::<RollbackQuery>()
         .answers::<ChangeSummary>(),
-    get("/v1/secrets/{name}/versions", "secret_versions", "List the kept versions of a secret")
+    get("/v1/secrets/{name}/versions", "secret_versions", "List the stored versions of a secret")
         .answers::<Vec<api::resource::Record>>(),
     post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
         .query::<RollbackQuery>()
@@ -291,7 +291,7 @@ const OPERATIONS: &[Operation] = &[
         .query::<DryRun>()
         .takes::<api::resource::pool::Promotion>()
         .answers::<ChangeSummary>(),
-    get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
+    get("/v1/webhooks:status", "webhook_status", "Show the delivery status of each webhook").answers::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
     get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")
         .answers::<Vec<TargetGroup>>(),
@@ -305,22 +305,22 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
         .query::<super::managed_services::PasswordsQuery>()
         .answers::<std::collections::BTreeMap<String, String>>(),
-    get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<PropagationStatus>(),
-    post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")
+    get("/v1/settled", "settled", "Wait until all servers have the current DNS names and routes").answers::<PropagationStatus>(),
+    post("/v1/agent/hello", "agent_hello", "Report the calling server's facts and address")
         .query::<AddressQuery>()
         .takes::<ServerFacts>()
         .answers::<ChangeSummary>(),
-    get("/v1/agent/assignment", "agent_assignment", "What the asking server must be, whole, whenever it changes")
+    get("/v1/agent/assignment", "agent_assignment", "Stream the calling server's full assignment on every change")
         .lines::<Assignment>(),
-    get("/v1/agent/calls", "agent_calls", "Calls to a server that accepts no inbound connection").lines::<u64>(),
-    post("/v1/agent/calls/{call}", "agent_answer", "Answer a call: the connection then leads to the agent's port").upgrades(),
-    post("/v1/agent/relay/{name}", "agent_relay", "Connect to the agent of such a server").upgrades(),
-    get("/v1/agent/holders/{digest}", "agent_holders", "Servers that can give the asking one an image").answers::<Vec<Name>>(),
-    get("/v1/agent/key", "agent_key", "What the asking server opens secrets with").answers::<String>(),
-    post("/v1/agent/renew", "agent_renew", "The asking server's next certificate, for a signing request of its key")
+    get("/v1/agent/calls", "agent_calls", "Stream callback requests for a server that accepts no inbound connection").lines::<u64>(),
+    post("/v1/agent/calls/{call}", "agent_answer", "Answer a callback request; the connection then carries the agent's API").upgrades(),
+    post("/v1/agent/relay/{name}", "agent_relay", "Connect to an agent that accepts no inbound connection").upgrades(),
+    get("/v1/agent/holders/{digest}", "agent_holders", "List the servers that can send an image to the caller").answers::<Vec<Name>>(),
+    get("/v1/agent/key", "agent_key", "Get the keys that decrypt secrets").answers::<String>(),
+    post("/v1/agent/renew", "agent_renew", "Renew the calling server's certificate from a signing request")
         .takes::<String>()
         .answers::<String>(),
-    post("/v1/agent/report", "agent_report", "What the asking server is").takes::<Report>().answers::<()>(),
+    post("/v1/agent/report", "agent_report", "Report the calling server's state").takes::<Report>().answers::<()>(),
 ];
 
 /// The path parameters, each identified by the path prefix that ends with it.
@@ -346,7 +346,7 @@ const PATH_PARAMETERS: &[PathParameter] = &[
     PathParameter::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
     PathParameter::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
     PathParameter::new::<Name>("/v1/agent/relay/{name}", "The server."),
-    PathParameter::new::<Name>("/v1/apps/{name}", "The app, by the name that it has or is to have."),
+    PathParameter::new::<Name>("/v1/apps/{name}", "The name of the installed app, or the name to install it under."),
     PathParameter::new::<Target>(
         "/v1/why/{target}",
         "The container, instance or job. Its `/` and `:` are written `%2F` and `%3A`.",

@@ -119,7 +119,7 @@ impl Operation {
     pub fn describe(&self, generator: &mut SchemaGenerator, path_parameters: Vec<Value>, error: &Schema) -> Value {
         let query = self.query.map(|query| parameters(&(query.inline)(generator))).unwrap_or_default();
         let upgrade = matches!(self.answer, Some(ResponseBody::Upgrade)).then(|| {
-            let description = "What the connection goes on as; beside `Connection: Upgrade`.";
+            let description = "The protocol to switch to. Send it with `Connection: Upgrade`.";
             let schema = json!({"type": "string", "default": stream::PROTOCOL});
             json!({"name": "Upgrade", "in": "header", "required": true, "description": description, "schema": schema})
         });

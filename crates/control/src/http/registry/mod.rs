@@ -200,7 +200,7 @@ fn admit(
         (Some(Access::Push), _) | (Some(Access::Pull), true) => Ok((asked, access)),
         (None, true) if open => Ok((asked, None)),
         (Some(Access::Pull), false) => {
-            Err(OciError::new(Code::Denied, "this token lets nobody push: roost token create --registry --push"))
+            Err(OciError::new(Code::Denied, "this token does not allow pushing: roost token create --registry --push"))
         }
         (None, _) => {
             Err(OciError::new(Code::Unauthorized, "a token is needed, as password of user token: roost token create --registry"))

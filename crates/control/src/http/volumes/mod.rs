@@ -37,28 +37,28 @@ use wire::{identity::Principal, server::Body};
 
 /// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
-    op::get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
+    op::get("/v1/volumes", "list_volumes", "List named volumes, with the containers and jobs that use them").answers::<Vec<VolumeView>>(),
     op::post("/v1/volumes", "create_volume", "Create a volume").query::<DryRun>().takes::<NewVolume>().answers::<ChangeSummary>(),
     op::get("/v1/volumes/{volume}", "show_volume", "Show a volume with its snapshots and copies")
         .query::<VolumeQuery>()
         .answers::<VolumeDetails>(),
-    op::patch("/v1/volumes/{volume}", "set_volume", "Change its size, copies or schedule")
+    op::patch("/v1/volumes/{volume}", "set_volume", "Change a volume's size, copies or schedule")
         .query::<DryRun>()
         .takes::<VolumeSettings>()
         .answers::<ChangeSummary>(),
-    op::delete("/v1/volumes/{volume}", "delete_volume", "Delete a volume that nobody uses")
+    op::delete("/v1/volumes/{volume}", "delete_volume", "Delete an unused volume")
         .query::<VolumeChangeQuery>()
         .answers::<ChangeSummary>(),
-    op::post("/v1/volumes/{volume}/move", "move_volume", "Begin to move it")
+    op::post("/v1/volumes/{volume}/move", "move_volume", "Start moving a volume to another server")
         .query::<DryRun>()
         .takes::<MoveVolume>()
         .answers::<ChangeSummary>(),
-    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel its move").query::<DryRun>().answers::<ChangeSummary>(),
+    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel a volume's move").query::<DryRun>().answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/failover", "fail_volume_over", "Fail over to an old copy")
         .query::<DryRun>()
         .takes::<FailOver>()
         .answers::<ChangeSummary>(),
-    op::post("/v1/volumes/{volume}/clone", "clone_volume", "Clone it or a snapshot")
+    op::post("/v1/volumes/{volume}/clone", "clone_volume", "Clone a volume or one of its snapshots")
         .query::<VolumeChangeQuery>()
         .takes::<CloneVolume>()
         .answers::<ChangeSummary>(),
@@ -72,7 +72,7 @@ pub const OPERATIONS: &[Operation] = &[
     op::post("/v1/volumes/{volume}/snapshots/{name}/restore", "restore_volume", "Restore a snapshot in place")
         .query::<VolumeChangeQuery>()
         .answers::<ChangeSummary>(),
-    op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the asking server's volumes")
+    op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the calling server's volumes")
         .takes::<Epochs>()
         .answers::<Epochs>(),
 ];

@@ -64,7 +64,7 @@ pub enum SupervisorError {
     #[error("the command line of {0} is empty")]
     Empty(&'static str),
     /// The log directory cannot be created.
-    #[error("cannot make the log directory {path}: {source}")]
+    #[error("cannot create the log directory {path}: {source}")]
     LogDir {
         path: PathBuf,
         source: io::Error,

@@ -75,7 +75,7 @@ async fn serve_connection(endpoint: Arc<Endpoint>, stream: TcpStream, from: IpAd
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
     if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, %from, "connection broke off");
+        tracing::debug!(%error, %from, "connection failed");
     }
 }
 

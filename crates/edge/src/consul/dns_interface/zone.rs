@@ -200,7 +200,7 @@ mod tests {
             assert_eq!(reply.queries[0].name().to_ascii(), name, "the question is in it as it was written");
         }
         for name in ["example.org.", "notconsul.", "9.9.0.10.in-addr.arpa.", "."] {
-            assert!(answer(&state, &question(name, RecordType::A, None), Transport::Udp).is_none(), "{name} is others'");
+            assert!(answer(&state, &question(name, RecordType::A, None), Transport::Udp).is_none(), "{name} is outside the zone");
         }
         let (reply, _) = answer(&state, &question("far.consul.", RecordType::A, None), Transport::Udp).unwrap();
         assert!(matches!(&reply.answers[0].data, RData::CNAME(name) if name.0.to_ascii() == "example.org."));

@@ -152,6 +152,6 @@ mod tests {
             r#"{"ID": "home-1:s1:web/1", "Service": "web", "Address": "10.0.1.2", "Port": 80, "Meta": {"roost": "home-1"}}"#,
         );
         assert!(web.is_exported_by("home-1") && !web.is_exported_by("home-2"));
-        assert_eq!(offered, BTreeMap::from([(web.id.clone(), web)]), "theirs are not told back");
+        assert_eq!(offered, BTreeMap::from([(web.id.clone(), web)]), "imported services are not exported");
     }
 }

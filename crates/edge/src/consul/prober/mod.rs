@@ -105,7 +105,7 @@ async fn run_check(endpoint: &Endpoint, memory: &SharedSchedule, check: Check) {
     }
     let report = Report { node: check.node.clone(), check: check.id.clone(), status, output };
     if let Err(error) = endpoint.writer.submit(Command::Report(report)).await {
-        tracing::debug!(%error, check = check.id, "a check's news is not reported; it is tried again");
+        tracing::debug!(%error, check = check.id, "cannot report a check's status; it will be retried");
     }
 }
 

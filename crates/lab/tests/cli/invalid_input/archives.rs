@@ -100,6 +100,6 @@ fn a_full_disk() {
     assert!(out.stderr.contains("\n  so far: ") && out.stderr.contains("no space left"), "{out}");
     lab.ok(&["rm", "-f", "c1"]);
     // The image works once there is free space. An image copy in progress may keep the tmpfs busy for a moment.
-    eventually(TIMEOUT, "nobody uses the full one", || lab.exec_on("s2", &["umount", images]).run().code == 0);
+    eventually(TIMEOUT, "the full tmpfs can be unmounted", || lab.exec_on("s2", &["umount", images]).run().code == 0);
     lab.ok(&["run", "-d", "s2:c2", "big", "--", "/bin/sleep", "600"]);
 }

@@ -99,14 +99,14 @@ fn an_expired_certificate_cannot_act() {
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);
     let said = || lab.command_on("s2", &["run", "-d", "c1", "tiny"]).run();
-    eventually(TIMEOUT, "it says that its certificate has expired", || said().stderr.contains("expired"));
+    eventually(TIMEOUT, "the error mentions the expired certificate", || said().stderr.contains("expired"));
     let out = said().assert_code(5);
     assert!(
         out.stderr.starts_with("error: the certificate of this server expired on ") && out.stderr.lines().count() == 1,
         "{out}"
     );
     assert!(lab.containers().is_empty());
-    eventually(TIMEOUT, "it does not count as there", || {
+    eventually(TIMEOUT, "s2 is not considered alive", || {
         lab.server_views().iter().any(|server| server.spec.name.as_str() == "s2" && server.liveness != Liveness::Alive)
     });
 }
@@ -138,7 +138,7 @@ fn without_credentials() {
         "#));
         for port in [7443, 7444].into_iter().filter(|port| *port == 7444 || server.ends_with(".1")) {
             let out = external_curl(&lab, &[&format!("http://{server}:{port}/v1/containers")]);
-            assert!(out.code != 0 && out.elapsed < Duration::from_secs(5), "plain HTTP must be hung up on\n{out}");
+            assert!(out.code != 0 && out.elapsed < Duration::from_secs(5), "plain HTTP must be disconnected\n{out}");
         }
     }
     assert_eq!(state(&lab), before);

@@ -154,7 +154,7 @@ fn containers() {
 fn stopped_containers_run_no_commands() {
     let lab = Lab::with_tiny(1);
     lab.ok(&["create", "off", "tiny", "--", "/bin/sleep", "600"]);
-    eventually(TIMEOUT, "its server knows it", || lab.container("off").phase == Some(api::report::Phase::Exited));
+    eventually(TIMEOUT, "the agent reports the container", || lab.container("off").phase == Some(api::report::Phase::Exited));
     assert_snapshot!(rejected(&lab, "exec off -- /bin/true", 4), @r"
     error: container off is stopped
       start it: roost start off

@@ -59,7 +59,7 @@ fn has_its_name_address_and_console(lab: &Lab) {
     assert_eq!(exec(lab, "c1", &["hostname"]).assert_code(0).text(), "c1");
     let address = lab.container("c1").address.unwrap();
     for server in ["s1", "s2"] {
-        eventually(TIMEOUT, "its name leads to it", || lab.dig(server, "c1.internal") == [address]);
+        eventually(TIMEOUT, "its name resolves to its address", || lab.dig(server, "c1.internal") == [address]);
     }
     let shown = exec(lab, "c1", &["ip", "-4", "-o", "addr", "show", "eth0"]).assert_code(0);
     assert!(shown.stdout.contains(&format!(" {address}/")), "{shown}");
@@ -92,7 +92,7 @@ fn limits_hold_and_change(lab: &Lab) {
     let take = |size: &str| exec(lab, "c1", &["dd", "if=/dev/zero", "of=/dev/null", &format!("bs={size}"), "count=1"]).code;
     assert_eq!(take("150M"), 0);
     lab.ok(&["set", "c1", "--memory", "120M"]);
-    assert_eq!(take("150M"), 137, "killed for want of memory");
+    assert_eq!(take("150M"), 137, "killed for lack of memory");
     lab.ok(&["set", "c1", "--memory", "400M", "--cpu", "1"]);
     assert_eq!(take("250M"), 0);
     let many = "for i in $(seq 300); do sleep 20 & done; echo never";

@@ -75,7 +75,7 @@ fn root_has_raw_sockets_and_a_firewall_but_forges_nothing() {
     assert!(!pings(lab, other));
     assert!(!lab.exec_on("s1", &words("nft list tables")).run().assert_code(0).stdout.contains("own"));
     lab.ok(&words("restart box"));
-    assert!(pings(lab, other), "a start begins without the firewall of the last run");
+    assert!(pings(lab, other), "a restart clears the firewall of the previous run");
 
     for damage in ["/usr/bin/ip address flush dev eth0", "ip link set eth0 down", "ip route del default"] {
         sh(lab, damage);

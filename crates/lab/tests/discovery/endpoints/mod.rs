@@ -47,7 +47,7 @@ impl Endpoint {
         let words = ["endpoint-serve", "--address", at, "--node", "agent", "--clients", "10.0.0.0/8"];
         let process = lab.command_on("s1", &words).start();
         let endpoint = Self { process, netns: lab.netns("s1"), address: at.to_owned() };
-        eventually(TIMEOUT, "the endpoint has heard of the manager", || {
+        eventually(TIMEOUT, "the endpoint has connected to the manager", || {
             endpoint.try_request("GET", "/v1/status/leader", "").is_some_and(|answer| answer.text.len() > 4)
         });
         endpoint
@@ -123,7 +123,7 @@ fn an_endpoint_keeps_answering_when_the_others_are_killed() {
     let lab = Lab::up(1);
     let [first, second, last] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"].map(|at| Endpoint::start(&lab, at));
     first.put("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.9.0.1"}));
-    eventually(TIMEOUT, "the last one knows it", || last.get("/v1/catalog/service/web") != json!([]));
+    eventually(TIMEOUT, "the last endpoint has the service", || last.get("/v1/catalog/service/web") != json!([]));
     let asked = Requests::start_with(&last.netns, |number| finds_web(Ipv4Addr::new(127, 0, 0, 4), number));
     for endpoint in [first, second] {
         endpoint.process.signal(Signal::SIGKILL);
@@ -163,7 +163,7 @@ fn check_dns_records(lab: &Lab, endpoint: &Endpoint) {
         assert!(want.iter().all(|part| said.contains(part)), "{words:?}: {said}");
     }
     let first = || endpoint.dig(lab, &["+short", "web.consul"]).lines().next().map(str::to_owned);
-    assert_ne!(first(), first(), "they take turns");
+    assert_ne!(first(), first(), "the answers rotate");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn check_ttl_expiry(endpoint: &Endpoint) {
     assert_eq!(state(), "critical");
     endpoint.put("/v1/agent/check/pass/service:beat", &Value::Null);
     assert_eq!(state(), "passing");
-    eventually(TIMEOUT, "it is critical when nobody reports", || state() == "critical");
+    eventually(TIMEOUT, "it is critical after the TTL expires", || state() == "critical");
 }
 
 /// Waits until both DNS and HTTP return the service (or both omit it), and returns how long that took.

@@ -124,7 +124,7 @@ fn a_revoked_certificate_is_renewed_early(setup: &Setup) {
     eventually(TIMEOUT, "the manager has a window", || ok(lab, "events").stdout.contains("the CA suggests renewal"));
     let (first, view) = (setup.served_certificate(), setup.view("a.example"));
     let left = view.expires.unwrap().since(view.renews.unwrap()).0;
-    assert!(left.abs_diff(30 * DAY) <= DAY, "pebble's window is a day around two thirds of the life: {view:?}");
+    assert!(left.abs_diff(30 * DAY) <= DAY, "pebble's window is a day around two thirds of the lifetime: {view:?}");
     let serial = setup.revoke();
     eventually(TIMEOUT, "the site has a new certificate", || setup.served_certificate() != first);
     let checks = setup.requests("/renewalInfo/");

@@ -199,7 +199,7 @@ fn server_of(lab: &Lab, name: &str) -> String {
 
 /// Fetches a page from the external client, resolving `host` with the DNS server of the server `resolver`.
 fn fetch_page(lab: &Lab, resolver: &str, (host, path): (&str, &str)) -> Output {
-    let address = lab.dig(resolver, host).first().copied().unwrap_or_else(|| panic!("{resolver} does not know {host}"));
+    let address = lab.dig(resolver, host).first().copied().unwrap_or_else(|| panic!("{resolver} does not resolve {host}"));
     let resolve = format!("{host}:80:{address}");
     let url = format!("http://{host}{path}");
     lab.exec_on(OUTSIDE, &["curl", "-sS", "--fail", "--location", "--max-time", "20", "--resolve", &resolve, &url]).run()
@@ -224,7 +224,7 @@ fn an_app_is_installed_with_its_database_and_reinstalled_with_its_data() {
     }
     let password = store.read_file("notes-db.data", "passwords").trim().to_owned();
     assert_eq!(store.read_file("notes.data", "store").trim(), format!("redis://:{password}@notes-db.internal:6379/"));
-    assert_eq!(store.read_file("notes.data", "first"), "the image's\n", "a new volume begins with what the image has there");
+    assert_eq!(store.read_file("notes.data", "first"), "the image's\n", "a new volume is filled from the image");
     lab.ok(&["exec", "notes", "--", "/bin/sh", "-c", "echo mine > /data/first"]);
     assert_secrets_not_leaked(lab, &[&token, &password]);
     check_installed_app(&store);
@@ -302,7 +302,7 @@ fn assert_secrets_not_leaked(lab: &Lab, secrets: &[&str]) {
     }
     for secret in secrets {
         let told: Vec<_> = seen.iter().filter(|(_, text)| text.contains(secret)).map(|(place, _)| place).collect();
-        assert!(told.is_empty(), "a secret stands in {told:?}");
+        assert!(told.is_empty(), "a secret appears in {told:?}");
     }
 }
 
@@ -360,7 +360,7 @@ fn an_interrupted_get_is_rolled_back() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         let command = command_with(lab.files(), &[("notes.toml", &slow), ("redis.toml", FAKE_REDIS)], &["get", "notes"]);
         let getting = command.env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
-        eventually(TIMEOUT, "it is being made", || lab.containers().iter().any(|one| one.name == "notes"));
+        eventually(TIMEOUT, "the app's container is created", || lab.containers().iter().any(|one| one.name == "notes"));
         getting.signal(signal);
         let out = getting.wait(TIMEOUT).assert_code(1);
         let says = "error: getting notes was interrupted\n  what had been made of it was removed again\n";
@@ -409,7 +409,7 @@ fn killing_the_manager_or_client_never_leaves_a_partial_app() {
         }
         let out = getting.wait(TIMEOUT);
         let (mut gone, got) = (false, || lab.get::<Vec<AppRecord>>(&["apps", "got"]).len());
-        eventually(TIMEOUT, "the app is whole or gone", || {
+        eventually(TIMEOUT, "the app is fully installed or removed", || {
             gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && app_containers(lab).is_empty();
             gone || is_fully_installed(lab)
         });

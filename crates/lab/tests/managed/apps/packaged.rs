@@ -128,7 +128,7 @@ fn install_and_check(lab: &Lab, (app, flags, smoke_test): &(&str, &[&str], Smoke
     let from: &[&str] = if by_itself { &[] } else { &["--from", "packages"] };
     let got = lab.command(&[&["get", *app], from, *flags, publish].concat()).timeout(BUILD_TIMEOUT).run().assert_code(0);
     assert_eq!(got.stderr.contains("cannot be pulled"), by_itself, "{got}");
-    eprintln!("{app} was got in {:?}", got.elapsed);
+    eprintln!("{app} was installed in {:?}", got.elapsed);
     match smoke_test {
         Page(path, text) => {
             let shown = fetch_page(lab, "s1", ("app.example", path)).assert_code(0);

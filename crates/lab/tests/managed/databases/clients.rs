@@ -82,7 +82,7 @@ fn check_denial_is_explained(lab: &Lab) {
 
 /// Waits for an instance's first connection attempt and returns its output.
 fn first_try(lab: &Lab, instance: &str) -> String {
-    lab::eventually_some(TIMEOUT, "it has tried", || {
+    lab::eventually_some(TIMEOUT, "the first connection attempt", || {
         Some(lab.roost(&["logs", instance]).text().to_owned()).filter(|text| !text.is_empty())
     })
 }

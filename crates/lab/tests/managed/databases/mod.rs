@@ -133,11 +133,11 @@ fn check_users(lab: &Lab, ann: Login<'_>) {
 fn check_crash_recovery(lab: &Lab, ann: Login<'_>) {
     let writes: String = (1..=50_000).map(|n| format!("INSERT INTO t VALUES ({n}, md5('{n}'));\nSELECT {n};\n")).collect();
     let writer = ann.client(lab, "s1", &writes).start();
-    eventually(TIMEOUT, "it writes", || writer.stdout().lines().count() > 100);
+    eventually(TIMEOUT, "the client is writing", || writer.stdout().lines().count() > 100);
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     lab.sandbox(&["start", "s2"]).run().assert_code(0);
     let acknowledged = writer.stdout().lines().count();
-    eventually(TIMEOUT, "it is back", || {
+    eventually(TIMEOUT, "the database is back", || {
         ann.client(lab, "s1", "SELECT 1").run().code == 0 && lab.roost(&["why", "db"]).code == 0
     });
     assert_eq!(ann.query(lab, "s1", &format!("SELECT count(*) FROM t WHERE n <= {acknowledged}")), acknowledged.to_string());

@@ -146,7 +146,7 @@ fn fails_safely(lab: &Lab, engine: &str, new: &str) {
     shell(lab, cure);
 
     let interrupted = upgrade(lab, &flags).start();
-    eventually(TIMEOUT, "the conversion begins", || interrupted.stderr().contains("stopping"));
+    eventually(TIMEOUT, "the conversion starts", || interrupted.stderr().contains("stopping"));
     interrupted.signal(Signal::SIGTERM);
     let interrupted = interrupted.wait(TIMEOUT * 2);
     assert!(interrupted.code != 0 && interrupted.stderr.contains("was cancelled"), "{interrupted}");
@@ -157,7 +157,7 @@ fn loses_no_write(lab: &Lab, ann: Login<'_>, new: &str) {
     let writes: String =
         (1..=20_000).map(|n| format!("INSERT INTO writes VALUES ({n});\nSELECT {n}, {sleep}(0.02);\n")).collect();
     let writer = ann.client(lab, "s1", &writes).start();
-    eventually(TIMEOUT, "it writes", || !writer.stdout().is_empty());
+    eventually(TIMEOUT, "the client is writing", || !writer.stdout().is_empty());
     let done = upgrade(lab, &format!("--engine-version {new}")).run().assert_code(0);
     assert!(done.stderr.contains("--rollback") && done.stderr.contains("checked by restoring"), "{done}");
     assert_eq!(fs::read_dir(file(lab, "backups")).unwrap().count(), 1);

@@ -62,7 +62,7 @@ fn sites_are_added_and_removed_without_losing_requests() {
     let listed = lab.json(&["listws"]);
     assert_eq!((&listed[0]["runs"][0]["state"], &listed[0]["spec"]["server"]), (&"running".into(), &"s1".into()));
     lab.ok(&["delws", "nginx1"]);
-    eventually(TIMEOUT, "it is gone", || lab.containers().len() == 2);
+    eventually(TIMEOUT, "the web server's container is removed", || lab.containers().len() == 2);
     lab.ok(&["run", "-d", "-p", "80:8000", "--name", "s1:after", "tiny", "sleep", "600"]);
 }
 
@@ -136,7 +136,7 @@ fn follows_its_container(lab: &Lab) {
     eventually(TIMEOUT, "the site follows", || fetch_page(lab, "s1", "http://mywordpress.org").text() == "wordpress");
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
-    eventually(TIMEOUT, "it is there after a start", || fetch_page(lab, "s1", "https://safe.example").text() == "wordpress");
+    eventually(TIMEOUT, "the site is served after a reboot", || fetch_page(lab, "s1", "https://safe.example").text() == "wordpress");
 }
 
 /// Checks a change where Nginx loads the new files although the agent sees the reload fail. Reverting to the old files must still

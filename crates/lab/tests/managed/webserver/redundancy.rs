@@ -89,7 +89,7 @@ fn servers_are_added_and_removed_without_losing_requests() {
     // Without a floating IP, the second server keeps serving when the first is killed, and the lost server can be removed.
     lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     assert_eq!(fetch_page(lab, lab.address("s3"), "a.example"), "a");
-    eventually(TIMEOUT, "the name leads to the second only", || lab.dig("s1", "ws.internal").len() == 1);
+    eventually(TIMEOUT, "the name resolves only to the second server", || lab.dig("s1", "ws.internal").len() == 1);
     ok(lab, "webserver set ws servers s3");
     assert_eq!(fetch_page(lab, lab.address("s3"), "a.example"), "a");
 }

@@ -78,7 +78,7 @@ fn check_retention(lab: &Lab, to: &str) {
     ok(lab, "backup run data");
     eventually(TIMEOUT, "the schedule runs again", || backup_view(lab, "empty").status.saved > first.saved);
     ok(lab, "backup set empty --pause");
-    eventually(TIMEOUT, "it rests", || backup_view(lab, "empty").activity.is_none());
+    eventually(TIMEOUT, "the backup is idle", || backup_view(lab, "empty").activity.is_none());
     let (data, empty) = (restore_points(lab, "data"), restore_points(lab, "empty"));
     assert!(data.len() == 1 && data != old, "{data:?}");
     assert_eq!((empty.len(), Some(&empty[0].id)), (2, first.proven_point.as_ref()), "the proven point stays");

@@ -75,7 +75,7 @@ fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
     assert_eq!([1, 2, 3].map(|slot| read_marks(&lab, &format!("new/{slot}"), "/v")), ["1", "2", "3"]);
     ok(&lab, "job scale away 0");
     lab.sandbox(&["kill", "s3"]).run().assert_code(0);
-    eventually(TIMEOUT, "the loss of its data refuses the removal", || {
+    eventually(TIMEOUT, "the removal is rejected because it would lose data", || {
         lab.roost(&words("server delete s3 --no-uninstall --dry-run")).stderr.contains("server s3 has the data of away/1")
     });
 }

@@ -171,5 +171,5 @@ fn check_firewall(lab: &Lab) {
         assert_eq!(script(lab, &format!("run --rm --server {server} tiny"), &knock), shut);
     }
     run_on(lab, "s3", "nft flush ruleset").assert_code(0);
-    eventually(TIMEOUT, "the fences are back", || by(OUTSIDE, "0") == shut);
+    eventually(TIMEOUT, "the firewall rules are restored", || by(OUTSIDE, "0") == shut);
 }

@@ -72,7 +72,7 @@ fn start(name: &str, socket: &Path) -> Result<()> {
     let control = Control::open(socket)?;
     // The caller waits only for the parent process, and the forked child continues here. Forking is safe because there is still
     // only one thread.
-    nix::unistd::daemon(false, false).map_err(|e| Error::kernel("leave the caller", e))?;
+    nix::unistd::daemon(false, false).map_err(|e| Error::kernel("detach from the caller", e))?;
     let calls = control.listen()?;
     let ended = carrier.run(&calls);
     let _ = std::fs::remove_file(socket);

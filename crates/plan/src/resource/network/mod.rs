@@ -93,7 +93,7 @@ pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
 /// Validates a new or changed network. A new one gets its number, and any subnets that the user did not specify.
 pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before: Option<&Network>) -> Result<Network> {
     if RESERVED_NAMES.contains(&name.as_str()) {
-        return Err(Error::conflict(format!("{name} means a network already: choose another name")));
+        return Err(Error::conflict(format!("{name} is a reserved network name: choose another name")));
     }
     check_servers(state, &spec)?;
     check_bgp(state, name, &spec)?;
@@ -131,8 +131,8 @@ pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Re
     let routers = || spec.bgp.iter().flat_map(|bgp| &bgp.routers);
     let mut servers = state.servers.values();
     if let Some(server) = servers.find(|server| routers().any(|router| IpAddr::from(router.address) == server.address)) {
-        let error = format!("{} is server {}, and no router outside the cluster", server.address, server.name);
-        return Err(Error::usage(error).hint("servers tell each other their routes anyway"));
+        let error = format!("{} is server {}, not a router outside the cluster", server.address, server.name);
+        return Err(Error::usage(error).hint("servers exchange their routes anyway"));
     }
     let number = |network: &Network| network.bgp.as_ref().map_or(DEFAULT_AS, |bgp| bgp.number);
     let first = default_network(state);
@@ -156,15 +156,15 @@ pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Re
 fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Network) -> Result<Network> {
     let fresh = Network { subnet: spec.subnet.or(before.subnet), number: before.number, ..spec };
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
-        return Err(Error::usage(format!("network {name} keeps its type and its subnet")).hint("make another, and join that"));
+        return Err(Error::usage(format!("network {name} keeps its type and its subnet")).hint("create another network, and join that"));
     }
     if fresh.lan != before.lan {
         return Err(
-            Error::usage(format!("network {name} keeps its interface, gateway and range")).hint("make another, and join that")
+            Error::usage(format!("network {name} keeps its interface, gateway and range")).hint("create another network, and join that")
         );
     }
     if fresh.has_ipv6() && !before.has_ipv6() || fresh.subnet6.is_some_and(|asked| Some(asked) != before.subnet6) {
-        return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change")).hint("make another, and join that"));
+        return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change")).hint("create another network, and join that"));
     }
     let fresh = Network { ipv6: before.ipv6, subnet6: before.subnet6, ..fresh };
     let mut there = state.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));
@@ -200,7 +200,7 @@ fn allocate_subnet(state: &ClusterState, prefix: u8) -> Result<Ipv4Net> {
     let pool: Option<Ipv4Net> = SUBNET_POOL.parse().ok();
     let mut subnets = pool.and_then(|pool| pool.subnets(prefix).ok()).into_iter().flatten();
     let free = subnets.find(|subnet| describe_overlap(state, *subnet, false).is_none());
-    free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: say --subnet")))
+    free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: pass --subnet")))
 }
 
 /// Returns the requested IPv6 subnet if it is free. Without a request, returns the next free /64 of the cluster's unique local
@@ -212,7 +212,7 @@ fn allocate_prefix(state: &ClusterState, name: &Name, requested: Option<Prefix>)
     }
     let mut all = state.cluster.iter().flat_map(|cluster| Prefix::unique_local(cluster.created));
     let free = all.find(|prefix| describe_overlap6(state, *prefix).is_none());
-    free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: say --subnet"))
+    free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: pass --subnet"))
 }
 
 /// Describes the network or server whose addresses overlap an IPv6 subnet, if any.
@@ -233,5 +233,5 @@ fn allocate_number(state: &ClusterState) -> Result<u32> {
     let own = state.cluster.as_ref().map(|cluster| cluster.vni);
     let taken: std::collections::BTreeSet<u32> = all(state).map(|(_, network)| network.number).chain(own).collect();
     let free = (1..NUMBER_LIMIT).find(|number| !taken.contains(number));
-    free.ok_or_else(|| Error::conflict("there are as many networks as there can be"))
+    free.ok_or_else(|| Error::conflict("the maximum number of networks has been reached"))
 }

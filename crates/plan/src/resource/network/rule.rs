@@ -32,7 +32,7 @@ pub(crate) fn admit(state: &ClusterState, rule: Rule) -> Result<Rule> {
     };
     match (of(&rule.from)?, of(&rule.to)?) {
         (true, false) | (false, true) => Err(Error::conflict(format!(
-            "networks {} and {} cannot meet: what the one sends between servers is encrypted, what the other sends is not",
+            "networks {} and {} cannot be connected: one encrypts its traffic between servers, and the other does not",
             rule.from, rule.to
         ))),
         _ => Ok(rule),

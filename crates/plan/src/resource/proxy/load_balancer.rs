@@ -33,7 +33,7 @@ pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb
             new.find(|backend| resolver.members(backend).iter().any(|member| forward_target(state, member).is_none()))
         {
             return Err(Error::usage(format!(
-                "{backend} is not a container in the cluster's own network, and l4 leads only to those: use haproxy"
+                "{backend} is not a container in the cluster's own network, and l4 forwards only to those: use haproxy"
             )));
         }
     }
@@ -56,7 +56,7 @@ fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     } else {
         return Ok(());
     };
-    Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and make it anew"))
+    Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and create it again"))
 }
 
 /// Expands a load balancer into its containers, job or forwarded port, plus the containers of its floating IP.

@@ -133,7 +133,7 @@ fn an_invalid_network_is_rejected_in_one_sentence() {
         ("red", "subnet=10.0.7.0/24", "subnet 10.0.7.0/24 of network red overlaps 10.0.0.0/16 of network default"),
         ("red", "subnet=192.168.1.0/24", "subnet 192.168.1.0/24 of network red overlaps the address 192.168.1.1 of server s1"),
         ("red", "on=s9", "no server s9"),
-        ("default", "", "default means a network already: choose another name"),
+        ("default", "", "default is a reserved network name: choose another name"),
         ("blue", "subnet=10.7.0.0/24", "network blue keeps its type and its subnet"),
         ("blue", "on=s2", "a is in network blue on s1"),
         ("blue", "on=s1,s2", ""),

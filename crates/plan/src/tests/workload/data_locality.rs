@@ -21,7 +21,7 @@ fn an_instance_with_data_waits_for_its_lost_server_and_reports_why() {
     let home = slot_servers(&world, "db")[0].clone();
     world.run(&format!("lose {home}\nsettle"));
     assert_eq!(world.ready_count("db"), 0);
-    assert_eq!(world.ready_count("web"), 2, "what has no data is replaced");
+    assert_eq!(world.ready_count("web"), 2, "an instance without data is replaced");
     let why = world.why("db/1");
     assert!(why.contains(&format!("db/1 is waiting for {home}, which has its data")), "{why}");
     assert!(why.contains(&format!("volume data is on {home}")) && why.contains("roost job start-empty db/1"), "{why}");
@@ -51,7 +51,7 @@ fn a_slot_stays_with_its_data_through_an_upgrade_a_failure_and_a_drain() {
     world.run("fail db/1\nsettle\nsick db/2\nsettle");
     assert_eq!((world.ready_count("db"), slot_servers(&world, "db")), (2, homes.clone()));
     world.run(&format!("drain {}\nsettle", homes[0]));
-    assert_eq!((world.ready_count("db"), slot_servers(&world, "db")), (2, homes), "it goes on where it is");
+    assert_eq!((world.ready_count("db"), slot_servers(&world, "db")), (2, homes), "it keeps running on its server");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_recreated_container_returns_to_its_volume_unless_a_server_is_specified() {
     let home = server(&world).unwrap();
     let other = ["s1", "s2", "s3"].into_iter().find(|name| *name != home).unwrap();
     world.run(&format!("rm c1\njob web 1 on={home} memory=8G\nsettle\ncontainer c1 volume=data\nsettle"));
-    assert_eq!(server(&world), Some(home.clone()), "though others have more room");
+    assert_eq!(server(&world), Some(home.clone()), "although other servers have more free memory");
     world.run(&format!("rm c1\nsettle\ncontainer c1 volume=data server={other}\nsettle"));
     assert_eq!(server(&world).as_deref(), Some(other));
     world.run("rm c1\nsettle\ncontainer c1 volume=new\nsettle");

@@ -84,7 +84,7 @@ fn an_instance_that_fits_nowhere_else_stays_planned_on_the_lost_server() {
     world.run("back s2\nsettle");
     assert_eq!(world.ready_count("web"), 6);
     assert!(world.plan("web").waiting.is_empty());
-    assert!(world.plan("web").placements.iter().all(|one| one.id.0 <= 6), "none was made anew");
+    assert!(world.plan("web").placements.iter().all(|one| one.id.0 <= 6), "no instance was recreated");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_failed_instance_is_replaced_elsewhere_with_growing_pauses() {
     let plan = world.plan("web");
     assert!(plan.waiting[0].paused && plan.last_failure.as_ref().unwrap().starts_with("web/1 on s2 at "), "{plan:?}");
     world.converge();
-    assert!(world.plan("web").failures.is_empty(), "one that lives has put its failures behind it");
+    assert!(world.plan("web").failures.is_empty(), "a stable instance resets the failure count");
     assert_eq!(world.plan("web").last_failure, None);
 }
 
@@ -231,10 +231,10 @@ fn labels_server_lists_and_avoid_rules_are_respected() {
     ssd/2 #7 s3 r1 Run Running
     ssd/3 #8 s1 r1 Run Running
     ssd/4 #9 s3 r1 Run Running
-    web/1 waits: 2 servers: late is there, which web must not meet; 1: db is there, which web must not meet
-    web/2 waits: 2 servers: late is there, which web must not meet; 1: db is there, which web must not meet
-    web/3 waits: 2 servers: late is there, which web must not meet; 1: db is there, which web must not meet
-    web/4 waits: 2 servers: late is there, which web must not meet; 1: db is there, which web must not meet
+    web/1 waits: 2 servers: late is there, which web must avoid; 1: db is there, which web must avoid
+    web/2 waits: 2 servers: late is there, which web must avoid; 1: db is there, which web must avoid
+    web/3 waits: 2 servers: late is there, which web must avoid; 1: db is there, which web must avoid
+    web/4 waits: 2 servers: late is there, which web must avoid; 1: db is there, which web must avoid
     "#);
 }
 

@@ -108,7 +108,7 @@ fn a_late_failure_rolls_back_the_slots_that_were_already_upgraded() {
     world.run("bad web 2 fails");
     let (fewest, _) = run_upgrade(&mut world, "web");
     world.converge();
-    assert_eq!((fewest, revisions(&world, "web")), (2, vec![1; 4]), "the new ones all end at once in this world");
+    assert_eq!((fewest, revisions(&world, "web")), (2, vec![1; 4]), "the simulation fails all new instances at once");
     assert_eq!(world.rollout("web"), Some(RolloutState::RolledBack));
 }
 

@@ -49,7 +49,7 @@ fn a_container_is_not_placed_with_one_that_it_avoids() {
         "container db server=s2\nsettle\ncontainer a avoid=db server=s2\ncontainer b avoid=db\ncontainer c avoid=db,x\nsettle",
     );
     insta::assert_snapshot!(world.show(), @r#"
-    a waits: 2 servers: not among the servers asked for; 1: db is there, which a must not meet
+    a waits: 2 servers: not among the servers asked for; 1: db is there, which a must avoid
     b s1 10.0.1.3 Run 
     c s3 10.0.3.4 Run 
     db s2 10.0.2.2 Run 
@@ -69,8 +69,8 @@ fn a_standalone_container_is_never_moved() {
     a runs on s2 at 10.0.2.2, healthy
       placed 2s ago: the server asked for
       s2 is draining
-      a is a container of its own: it keeps its place and its files, and is not moved by itself
-    fix: make it a job, which is, once it is stopped: roost stop a && roost job add a 1
+      a is a standalone container: it keeps its place and its files, and is not moved by itself
+    fix: stop it and turn it into a job, which can move: roost stop a && roost job add a 1
     "#);
 }
 
@@ -130,7 +130,7 @@ fn a_predecessor_is_never_assigned_the_spec_of_the_recreated_container() {
     let mut spec = world.state.containers["a"].as_ref().clone();
     spec.created = api::Timestamp(world.state.container_plans["a"].placement.as_ref().unwrap().placed.0 + 1);
     world.state.containers.insert(name("a"), spec.into());
-    assert_eq!(assigned_pods(&world.state), 0, "also before the planner has looked");
+    assert_eq!(assigned_pods(&world.state), 0, "even before the planner has run");
 }
 
 #[test]

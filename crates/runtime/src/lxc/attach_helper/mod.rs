@@ -63,7 +63,7 @@ pub fn start(
     let (child, broker) = spawned.map_err(|e| Error::io("run", &attach.program, e))?;
     // Close our copies of the command's streams.
     drop(command);
-    let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no number"))?;
+    let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no pid"))?;
     let main_pidfd = find_command(child)
         .inspect(|main| group.adopt(*main, &format!("{INVOCATION_ID_VAR}={mark}")))
         .and_then(|main| sys::pidfd(main).ok());

@@ -92,7 +92,7 @@ macro_rules! by_capability {
 }
 
 /// The system calls of x86-64, which also has legacy forms of many calls.
-#[cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "tests look at every machine's"))]
+#[cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "tests check every architecture"))]
 #[rustfmt::skip]
 pub const X86_64: Calls = Calls {
     arch: 0xC000_003E,
@@ -111,7 +111,7 @@ pub const X86_64: Calls = Calls {
 };
 
 /// The system calls of 64-bit ARM.
-#[cfg_attr(not(target_arch = "aarch64"), allow(dead_code, reason = "tests look at every machine's"))]
+#[cfg_attr(not(target_arch = "aarch64"), allow(dead_code, reason = "tests check every architecture"))]
 pub const AARCH64: Calls = Calls {
     arch: 0xC000_00B7,
     allowed: [allowed!(aarch64), numbers!(aarch64: fstatat)],

@@ -172,6 +172,6 @@ fn to_api_error(error: impl Into<instant_acme::Error>) -> Error {
             }
         }
         instant_acme::Error::Other(error) if error.is::<Unavailable>() => Error::failed(error.to_string()),
-        other => Error::failed(format!("cannot speak with the CA: {}", web_request::root_cause(&other))),
+        other => Error::failed(format!("cannot communicate with the CA: {}", web_request::root_cause(&other))),
     }
 }

@@ -74,7 +74,7 @@ impl Transport {
     }
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<Response<Bytes>, Unavailable> {
-        let unreachable = |cause: String| Unavailable(format!("cannot speak with the CA: {cause}"));
+        let unreachable = |cause: String| Unavailable(format!("cannot communicate with the CA: {cause}"));
         self.set_retry_after(None);
         let response = request.send().await.map_err(|error| unreachable(web_request::root_cause(&error)))?;
         let (mut head, body) = Response::<reqwest::Body>::from(response).into_parts();

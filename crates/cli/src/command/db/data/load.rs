@@ -107,7 +107,7 @@ impl Database<'_> {
     /// Verifies a backup that was just created by loading it into a scratch database.
     pub(super) async fn verify(&self, backup: File) -> Result<()> {
         let unusable =
-            Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
+            Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it anyway");
         match self.load("verify", Input::new(backup), Options { trusted: true, ..Options::default() }).await {
             Ok(loaded) => loaded.ended.success_or(unusable),
             Err(error) if error.kind == api::Kind::Failed => Err(unusable.detail(error.message)),
@@ -146,7 +146,7 @@ impl Database<'_> {
             tokio::select! {
                 converted = &mut converting, if notes.is_none() => notes = Some(converted.map_err(Error::failed)??),
                 ended = &mut running => {
-                    let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
+                    let unknown = "the restore may be unfinished: repeat it, especially after a promotion";
                     let ended = ended.map_err(|error| if verb == "restore" { error.detail(unknown) } else { error })?;
                     // A failed conversion truncates the script, and the instance may reject it before the conversion's error
                     // arrives here.

@@ -144,7 +144,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             let database = Database::find(client, &name, database).await?;
             match file {
                 Some(file) if file == Path::new("-") && std::io::stdout().is_terminal() => {
-                    Err(Error::usage("a backup is nothing for a terminal: name a file"))
+                    Err(Error::usage("cannot write a backup to a terminal: name a file"))
                 }
                 Some(file) if file == Path::new("-") => database.dump(io::stdout()).await,
                 file => database.back_up(file, !no_check).await,
@@ -183,7 +183,7 @@ impl<'a> Database<'a> {
         match requested.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
             Some(name) if spec.databases.contains(&name) => Ok(Self { client, instance, engine: spec.engine, name }),
             Some(name) => Err(Error::not_found(format!("{instance} has no database {name}: it has {known}"))),
-            None => Err(Error::usage(format!("say which database of {instance}: {known}"))),
+            None => Err(Error::usage(format!("specify which database of {instance}: {known}"))),
         }
     }
 

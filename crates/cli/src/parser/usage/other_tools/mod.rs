@@ -151,7 +151,7 @@ const HINTS: &[(&str, &str)] = &[
     ("shell|console|ssh|enter", EXEC),
     ("file", COPY_FILES),
     ("copy", "to copy a container: roost clone <container> <name>"),
-    ("resume", "to let a frozen container go on: roost unfreeze <container>"),
+    ("resume", "to resume a frozen container: roost unfreeze <container>"),
     ("restore * *", "to go back to a snapshot: roost snapshot restore <container> <snapshot>"),
     ("snapshot create", "to take a snapshot: roost snapshot add <container> <snapshot>"),
     ("config device", "to publish a port: roost publish <container> 8080:80; to mount a volume: roost run --help"),

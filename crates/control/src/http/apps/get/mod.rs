@@ -123,7 +123,7 @@ impl InstallRequest {
             None => tokio::select! {
                 // Until something is created, the installation is cancelled when the client disconnects.
                 biased;
-                () = tell.closed() => return Err(Error::failed(format!("nobody waits for {} any more", self.name))),
+                () = tell.closed() => return Err(Error::failed(format!("the client that requested {} has disconnected", self.name))),
                 made = self.create(tell) => made?,
             },
         };

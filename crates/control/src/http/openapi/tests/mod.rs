@@ -60,7 +60,7 @@ fn schemas_have_their_types_names_and_descriptions() {
                 |schema: &Value| at.contains("/oneOf/") && (fields.len() - telling <= 1 || schema.get("const").is_some());
             for (field, schema) in &fields {
                 let about = if variant(schema) { value } else { schema };
-                assert!(about.get("description").is_some(), "{at} says nothing about {field}");
+                assert!(about.get("description").is_some(), "{at} has no description for {field}");
             }
             if let Some(text) = value.get("description").and_then(Value::as_str) {
                 assert!(!text.contains("[`") && !text.contains("crate::"), "{at} has a link into the code: {text}");
@@ -82,16 +82,16 @@ fn every_operation_is_complete() {
         assert!(ids.insert(id), "{at}: another operation is named {id}");
         assert!(operation["summary"].as_str().is_some_and(|summary| !summary.is_empty()), "{at}");
         let responses = operation["responses"].as_object().unwrap();
-        assert_eq!(responses.len(), 2, "{at} answers well in one way, or fails");
+        assert_eq!(responses.len(), 2, "{at} must have one success response and one error response");
         for (status, response) in responses {
             assert!(status == "default" || status.parse::<u16>().is_ok_and(|code| (100..300).contains(&code)), "{at}: {status}");
             assert!(response["description"].is_string(), "{at}: {status}");
         }
         let taken = operation.get("requestBody").map(|body| body["content"].as_object().unwrap().len());
-        assert!(taken != Some(0), "{at} takes a body of nothing");
+        assert!(taken != Some(0), "{at} has a request body without content");
         for parameter in operation["parameters"].as_array().unwrap() {
             let about = parameter["description"].as_str();
-            assert!(about.is_some_and(|text| !text.is_empty()), "{at}: nothing is said about {}", parameter["name"]);
+            assert!(about.is_some_and(|text| !text.is_empty()), "{at}: no description for {}", parameter["name"]);
             assert!(parameter["schema"].is_object() && parameter["required"].is_boolean(), "{at}: {parameter}");
         }
         assert!(!at.starts_with("get ") || operation.get("requestBody").is_none(), "{at} takes a body");
@@ -99,7 +99,7 @@ fn every_operation_is_complete() {
     assert_eq!(count, super::operations().count() + super::OLD_PATHS.len(), "an operation stands twice in the table");
     assert!(
         super::path_parameters().all(|place| super::operations().any(|operation| place.is_in(operation.path))),
-        "a place is nowhere"
+        "a path parameter is unused"
     );
 }
 

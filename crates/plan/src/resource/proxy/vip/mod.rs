@@ -21,7 +21,7 @@ const UNRESPONSIVE_PENALTY: usize = 100;
 pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
     spec.servers.iter().try_for_each(|server| container_name(name, server).map(drop))?;
     if before.is_some_and(|before| before.address != spec.address) {
-        return Err(Error::usage(format!("{name} cannot change its address")).hint("delete it, and make it anew"));
+        return Err(Error::usage(format!("{name} cannot change its address")).hint("delete it, and create it again"));
     }
     let others = state.records.all().filter(|record| before.is_none() || record.name != *name);
     let others: Vec<_> = others.filter_map(|record| Some((&record.name, record.spec.floating_ip()?))).collect();
@@ -32,7 +32,7 @@ pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>)
     // The floating IP keeps its router id, unless another floating IP has that id on one of the new servers.
     let mut ids = before.map(|before| before.router).into_iter().chain(1..=u8::MAX);
     let router = ids.find(|id| !others.iter().any(|(_, other)| other.router == *id && is_near(other)));
-    let router = router.ok_or_else(|| Error::conflict("these servers have 255 floating IPs, and VRRP can tell no more apart"))?;
+    let router = router.ok_or_else(|| Error::conflict("these servers have 255 floating IPs, which is the maximum for VRRP"))?;
     Ok(Vip { router, ..spec })
 }
 

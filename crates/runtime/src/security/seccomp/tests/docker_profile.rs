@@ -34,8 +34,8 @@ const ALWAYS_DENIED: &str = "_sysctl add_key afs_syscall create_module file_geta
 /// The calls that Roost allows and Docker's profile does not, each with the reason.
 const EXTRA_ALLOWED: [(&str, &str); 4] = [
     ("file_getattr file_setattr uprobe", "newer than the profile, which allows the older ways to the same: ioctl, uretprobe"),
-    ("open_tree_attr", "newer than the profile; open_tree and mount_setattr in one, for who has these"),
-    ("pivot_root", "who may mount reaches the same with mount and chroot; programs that make containers want it"),
+    ("open_tree_attr", "newer than the profile; open_tree and mount_setattr in one, for containers that may use both"),
+    ("pivot_root", "mount and chroot achieve the same; container runtimes need it"),
     ("chroot", "without its capability the kernel refuses it itself"),
 ];
 
