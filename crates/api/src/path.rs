@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `GET /v1/version` | → `view::Version` |
 //! | `GET /v1/openapi.json`, `GET /metrics` | |
-//! | `POST /v1/join` | `view::JoinRequest` → `view::JoinAnswer`; a token instead of a certificate |
+//! | `POST /v1/join` | `view::JoinRequest` → `view::JoinResponse`; a token instead of a certificate |
 //! | `GET/POST /v1/tokens`, `DELETE /v1/tokens/{id}` | `view::Token` |
 //! | `GET /v1/servers`, `GET/PATCH/DELETE /v1/servers/{name}`, `POST …/drain`, `POST …/undrain` | `view::ServerView` |
 //! | `GET/POST /v1/containers`, `GET/DELETE /v1/containers/{target}` | `view::ContainerView` |
@@ -23,10 +23,10 @@
 //! | `GET /v1/containers/{target}/size` | → `view::SizeView` |
 //! | `POST /v1/containers/{target}/{commit,clone}` | `view::CommitRequest`, `view::CloneRequest` → NDJSON of `image::ImageProgress` |
 //! | `GET/POST /v1/containers/{target}/snapshots`, `DELETE …/snapshots/{name}`, `POST …/snapshots/{name}/restore` | `view::SnapshotRequest` → NDJSON of `image::ImageProgress` |
-//! | `POST /v1/containers/{target}/transfer`, `GET /v1/transfers`, `GET/DELETE /v1/transfers/{id}` | [`crate::transfer`] |
-//! | `POST /v1/jobs/{name}/follow`, `POST /v1/images:outdated` | [`crate::follow`] |
+//! | `POST /v1/containers/{target}/transfer`, `GET /v1/transfers`, `GET/DELETE /v1/transfers/{id}` | [`crate::cluster::transfer`] |
+//! | `POST /v1/jobs/{name}/follow`, `POST /v1/images:outdated` | [`crate::image::updates`] |
 //! | `GET /v1/stats?since=&names=` | → `view::StatsView` |
-//! | `GET /v1/services`, `POST /v1/containers/{target}/offers` | → `view::ServiceView`, `spec::Offering` |
+//! | `GET /v1/services`, `POST /v1/containers/{target}/offers` | → `view::ServiceView`, `spec::OfferChange` |
 //! | `/v1/volumes`, `/v1/volumes/{volume}?server=` and below | `view::VolumeView`, `volume::request` |
 //! | `GET/POST /v1/jobs`, `GET/DELETE /v1/jobs/{name}`, `POST …/{scale,upgrade,start-empty/<slot>}` | `view::JobView` |
 //! | `GET /v1/images`, `GET/DELETE /v1/images/{name}`, `POST /v1/images:{import,build,pull,push,bootstrap}` | NDJSON of `image::ImageProgress` |
@@ -36,7 +36,7 @@
 //! | `GET /v1/apps`, `GET/DELETE /v1/apps/{name}` | `app::AppRecord` |
 //! | `POST /v1/images:app` | `app::AppImageRequest` → lines of `app::GetProgress` |
 //! | `POST/DELETE /v1/apps/{name}/get` | `app::GetRequest` → lines of `app::GetProgress` |
-//! | `GET /v1/{configs,secrets,…}`, `GET/PUT/DELETE /v1/…/{name}` | a spec of [`crate::noun`] → `noun::RecordView` |
+//! | `GET /v1/{configs,secrets,…}`, `GET/PUT/DELETE /v1/…/{name}` | a spec of [`crate::resource`] → `noun::RecordView` |
 //! | `GET/PATCH /v1/registry` | `registry::RegistryView` |
 //! | `POST /v1/discovery`, `GET /v1/discovery?after=` | `discovery::Command`s → `discovery::Outcome`s; NDJSON of `discovery::Batch` |
 //! | `GET /v1/events?follow=&after=` | → NDJSON of `event::Event` |
@@ -44,10 +44,10 @@
 //! | `GET /v1/keyring`, `POST /v1/keyring/{rotate,passphrase,recover}` | `keyring::KeyringView`, `keyring::Passphrase` |
 //! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `noun::Record` |
 //! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `noun::webhook::WebhookStatus` |
-//! | `GET /v1/why/{what}` | → `view::Why` |
+//! | `GET /v1/why/{what}` | → `view::Explanation` |
 //! | `GET /v1/networks:check?from=&to=` | → one `reach::PathCheckView` per path |
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
-//! | `GET /v1/settled` | → `view::Settled`, once every live server has applied the current names and routes |
+//! | `GET /v1/settled` | → `view::PropagationStatus`, once every live server has applied the current names and routes |
 //! | `GET /v1/agent/assignment?generation=` | (agents) → NDJSON of `assignment::Assignment` |
 //! | `GET /v1/agent/holders/{digest}` | (agents) → names of servers that have this image |
 //! | `GET /v1/agent/key` | (agents) → the keys that decrypt secrets |

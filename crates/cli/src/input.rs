@@ -1,4 +1,4 @@
-//! Opens the files that users name, and reads them through [`api::text`].
+//! Opens the files that users name, and reads them through [`api::primitives::text`].
 
 use api::{Error, Result, primitives::text};
 use std::{fs::File, io, path::Path};

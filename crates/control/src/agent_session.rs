@@ -11,7 +11,7 @@ const DEBOUNCE: Duration = Duration::from_millis(5);
 /// If a server has not acknowledged an assignment after this time, for any reason, it is sent again with a new generation.
 const RESEND_UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 /// The interval at which an acknowledged assignment is repeated. TCP keepalive detects a dead connection long before that
-/// (`wire::tcp`).
+/// (`wire::connection::tcp`).
 const RESEND_ACKNOWLEDGED: Duration = Duration::from_secs(120);
 
 struct Session {

@@ -1,4 +1,4 @@
-//! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::liveness::decide`].
+//! Derives the liveness of servers from their heartbeats. The rule itself is [`plan::planner::liveness::decide`].
 
 use crate::{Control, ControlError};
 use api::{

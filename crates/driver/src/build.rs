@@ -53,7 +53,7 @@ pub type IsCancelled<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 
 /// Builds images.
 pub trait Builder: Send + Sync {
-    /// Runs the build that the archive describes (see [`api::build`]). Cluster images that are missing locally are fetched from
+    /// Runs the build that the archive describes (see [`api::image::build`]). Cluster images that are missing locally are fetched from
     /// `source`. A failed build leaves nothing behind except cache entries.
     fn build(
         &self,

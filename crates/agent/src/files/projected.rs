@@ -1,7 +1,7 @@
 //! Computes, without side effects, which projected files (configs, secrets and inline texts) a container has, where they are
 //! stored and which containers to notify of a change.
 //!
-//! Each file is on a tmpfs on the server and is mounted into the container. [`crate::deliver`] writes them.
+//! Each file is on a tmpfs on the server and is mounted into the container. [`crate::files::projected_writer`] writes them.
 
 use api::{
     assignment::ProjectedContent,

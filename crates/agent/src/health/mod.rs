@@ -1,4 +1,4 @@
-//! Derives a pod's health from the results of its checks, without side effects. [`crate::probe`] runs the checks.
+//! Derives a pod's health from the results of its checks, without side effects. [`crate::health::probe`] runs the checks.
 
 pub mod probe;
 pub mod service_probe;

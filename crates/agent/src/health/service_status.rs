@@ -1,4 +1,4 @@
-//! Tracks the results of the checks of services that pods register for discovery, without side effects. [`crate::checks`] runs
+//! Tracks the results of the checks of services that pods register for discovery, without side effects. [`crate::health::service_probe`] runs
 //! the checks.
 
 use crate::health::{Role, Tracker};

@@ -113,7 +113,7 @@ fn ipv6_prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
     assignment.networks.values().find(|segment| segment.range == range)?.ipv6
 }
 
-/// First host address of a server's subnet: the bridge's, as in [`api::server::ServerSpec::gateway`].
+/// First host address of a server's subnet: the bridge's, as in [`api::cluster::server::ServerSpec::gateway`].
 pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(subnet.network()).saturating_add(1))
 }

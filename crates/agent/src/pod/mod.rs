@@ -70,7 +70,7 @@ pub struct Pod {
     pub acting: bool,
     /// Counts the changes made in the runtime, so that an observation from before a change is discarded.
     pub epoch: u64,
-    /// Set while a [`crate::hold::Hold`] keeps the worker from acting on the pod. The value is whether the hold has frozen the
+    /// Set while a [`crate::pod::hold::Hold`] keeps the worker from acting on the pod. The value is whether the hold has frozen the
     /// pod.
     pub held: Option<bool>,
     /// Whether the pod has had its turn under the concurrency limit, so that work on starting it has begun.

@@ -1,4 +1,4 @@
-//! Backup subjects, status and restore requests. The schedule itself is [`crate::noun::Backup`].
+//! Backup subjects, status and restore requests. The schedule itself is [`crate::resource::Backup`].
 
 pub mod contents;
 mod location;

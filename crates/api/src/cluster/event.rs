@@ -36,7 +36,7 @@ pub enum ObjectKind {
     Image,
     /// A volume.
     Volume,
-    /// One of the resource kinds in [`crate::noun`].
+    /// One of the resource kinds in [`crate::resource`].
     #[serde(untagged)]
     Other(Kind),
 }

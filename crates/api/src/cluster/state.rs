@@ -51,7 +51,7 @@ pub struct ClusterState {
     pub volumes: OrdMap<String, Arc<Volume>>,
     /// Container moves and copies in progress, by id.
     pub transfers: OrdMap<String, Arc<Transfer>>,
-    /// The records of all resource kinds that [`crate::noun`] lists.
+    /// The records of all resource kinds that [`crate::resource`] lists.
     pub records: Records,
     /// The owning resource of each container and job that a resource expands to. These also appear in `containers` and `jobs`,
     /// but they are never stored and change with their owner.

@@ -15,7 +15,7 @@ pub const NEXT_SERVER: &str = "next/server";
 /// The key of the `Leader` record, which names the manager that may commit plans. Every commit by the leader is conditional on
 /// this key's revision (fencing).
 pub const LEADER: &str = "leader";
-/// [`crate::server::ServerSpec`] by name.
+/// [`crate::cluster::server::ServerSpec`] by name.
 pub const SERVERS: &str = "server/";
 /// [`crate::spec::JobSpec`] by name.
 pub const JOBS: &str = "job/";
@@ -29,7 +29,7 @@ pub const JOB_PLANS: &str = "plan/job/";
 pub const CONTAINER_PLANS: &str = "plan/container/";
 /// [`crate::image::ImageRecord`] by normalised name.
 pub const IMAGES: &str = "image/";
-/// [`crate::app::AppRecord`] by name.
+/// [`crate::cluster::app::AppRecord`] by name.
 pub const APPS: &str = "app/";
 /// [`crate::volume::Volume`] by name.
 pub const VOLUMES: &str = "volume/";
@@ -37,17 +37,17 @@ pub const VOLUMES: &str = "volume/";
 pub const RENEWALS: &str = "renewal/";
 /// [`crate::volume::request::ContainerSchedule`] by container.
 pub const SCHEDULES: &str = "schedule/";
-/// [`crate::transfer::Transfer`] by id: the transfers in progress.
+/// [`crate::cluster::transfer::Transfer`] by id: the transfers in progress.
 pub const TRANSFERS: &str = "transfer/open/";
-/// [`crate::transfer::TransferView`] by id: the last transfers that have ended.
+/// [`crate::cluster::transfer::TransferView`] by id: the last transfers that have ended.
 pub const ENDED_TRANSFERS: &str = "transfer/ended/";
-/// [`crate::noun::Record`] by kind and name: `noun/config/nginx`.
+/// [`crate::resource::Record`] by kind and name: `noun/config/nginx`.
 pub const RESOURCES: &str = "noun/";
-/// [`crate::noun::https::Issued`] by host name.
+/// [`crate::resource::frontend::https::Issued`] by host name.
 pub const ISSUED: &str = "acme/issued/";
 /// The event delivery position of each webhook, by name.
 pub const WEBHOOKS: &str = "webhook/";
-/// The key of the [`crate::keyring::Keyring`].
+/// The key of the [`crate::cluster::keyring::Keyring`].
 pub const KEYRING: &str = "keyring";
 /// Encrypted credentials of ACME accounts, by a digest of the directory URL and e-mail address.
 pub const ACME_ACCOUNTS: &str = "acme/account/";
@@ -55,11 +55,11 @@ pub const ACME_ACCOUNTS: &str = "acme/account/";
 pub const TOKENS: &str = "token/";
 /// API tokens by the SHA-256 of their text.
 pub const API_TOKENS: &str = "access/token/";
-/// [`crate::registry::ManifestRecord`] by `repository@digest`.
+/// [`crate::image::registry::ManifestRecord`] by `repository@digest`.
 pub const REGISTRY_MANIFESTS: &str = "registry/manifest/";
 /// Registry tokens by the SHA-256 of their text.
 pub const REGISTRY_TOKENS: &str = "registry/token/";
-/// The key of the [`crate::registry::RegistrySettings`].
+/// The key of the [`crate::image::registry::RegistrySettings`].
 pub const REGISTRY_SETTINGS: &str = "registry/settings";
 /// `discovery::Change` by subject: the registrations, keys and sessions of service discovery.
 pub const DISCOVERY: &str = "discovery/";

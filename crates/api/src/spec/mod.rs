@@ -323,7 +323,7 @@ pub struct ClusterSpec {
     /// The AS number, routers and reflectors, for the type `bgp`.
     #[serde(default)]
     pub bgp: Option<Bgp>,
-    /// The age at which WireGuard keys are rotated; [`crate::mesh::KEY_AGE`] when absent.
+    /// The age at which WireGuard keys are rotated; [`crate::network::mesh::KEY_AGE`] when absent.
     #[serde(default)]
     pub key_age: Option<Span>,
     /// The creation time.

@@ -21,7 +21,7 @@ pub struct PullRequest {
     /// The credentials for the registry. If absent, the pull is anonymous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<Login>,
-    /// The mirrors to try first ([`crate::registry::outside::ExternalRegistry::mirrors`]). The manager fills them in.
+    /// The mirrors to try first ([`crate::image::registry::external::ExternalRegistry::mirrors`]). The manager fills them in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<String>,
     /// The trusted certificates and the proxy that are set for the registry. The manager fills it in.

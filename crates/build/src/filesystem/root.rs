@@ -1,4 +1,4 @@
-//! Inspects and changes a stage's root file system. Paths cannot escape the root (`base::root`).
+//! Inspects and changes a stage's root file system. Paths cannot escape the root (`base::rooted_dir`).
 
 use crate::error::{Error, Result, cannot};
 pub use base::rooted_dir::relative;

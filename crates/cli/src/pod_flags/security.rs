@@ -172,7 +172,7 @@ impl SecurityFlags {
     }
 }
 
-/// Converts security options to `Rights`. If an option is repeated, the last one wins.
+/// Converts security options to `Privileges`. If an option is repeated, the last one wins.
 pub fn rights_from_options(options: &[SecurityArg]) -> Privileges {
     let last = |wanted: fn(&SecurityArg) -> Option<bool>| options.iter().filter_map(wanted).next_back().unwrap_or(false);
     Privileges {

@@ -1,4 +1,4 @@
-//! Code shared by the commands for all resource kinds in [`api::noun`], which are listed, shown, created, changed and deleted in
+//! Code shared by the commands for all resource kinds in [`api::resource`], which are listed, shown, created, changed and deleted in
 //! the same way.
 
 pub(crate) mod batch;

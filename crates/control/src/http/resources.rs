@@ -1,4 +1,4 @@
-//! The generic routes that list, show, put and delete every kind of resource in [`api::noun`].
+//! The generic routes that list, show, put and delete every kind of resource in [`api::resource`].
 
 use super::{
     JsonResult,

@@ -1,4 +1,4 @@
-//! Runs the planner: passes the cluster state to [`plan::propose`], and commits the new plans under the leader's guard.
+//! Runs the planner: passes the cluster state to [`plan::planner::propose`], and commits the new plans under the leader's guard.
 
 use crate::{Control, clock, state_cache::CachedState};
 use api::cluster::store_key;

@@ -1,11 +1,11 @@
-//! Runs the commands of `docs/tutorial.md` on a terminal, and fails if the page differs from the screen. To update the page, run
+//! Runs the commands of `docs/from-docker.md` on a terminal, and fails if the page differs from the screen. To update the page, run
 //! `ROOST_WRITE_DOCS=1 cargo test -p lab --test docker tutorial`.
 
 use crate::shell;
 use lab::{Lab, Terminal, Window};
 use std::{fs, path::Path};
 
-const PAGE: &str = "docs/tutorial.md";
+const PAGE: &str = "docs/from-docker.md";
 /// The prefix of the lines that are typed inside a container.
 const PROMPT: &str = "/ # ";
 /// The page's notation for pressing Ctrl-C.

@@ -74,12 +74,12 @@ const PROSE: &[&str] = &[
     "docs/reference/commands.md",
     "docs/reference/files.md",
     "docs/reference/flat-commands.md",
-    "docs/reference/ports.md",
+    "docs/reference/firewall.md",
     "docs/shared-storage.md",
 ];
 
 /// Pages for which only the links are checked here. The `docker` test program replays the tutorial on a terminal.
-const LINKS_ONLY: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/tutorial.md"];
+const LINKS_ONLY: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/from-docker.md"];
 
 fn source(path: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)

@@ -1,4 +1,4 @@
-//! Encrypted links between servers: [`WireGuard`] reconciles an interface with an [`api::wireguard::WireGuardLink`].
+//! Encrypted links between servers: [`WireGuard`] reconciles an interface with an [`api::network::wireguard::WireGuardLink`].
 //!
 //! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`tunnel`]). Both backends accept the
 //! same updates and report the same state (`state`), so the changes are computed in one place.

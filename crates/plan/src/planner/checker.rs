@@ -14,7 +14,7 @@ use std::{
 
 /// Returns one message for each violation in the plan, or nothing if the plan is valid.
 ///
-/// Call it after the result of [`crate::propose`] has been applied. Before that, a server that was just lost or a label that was
+/// Call it after the result of [`crate::planner::propose`] has been applied. Before that, a server that was just lost or a label that was
 /// just removed would be reported as a violation.
 pub fn check(state: &ClusterState) -> Vec<String> {
     let mut out = Vec::new();

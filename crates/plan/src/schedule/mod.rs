@@ -119,7 +119,7 @@ impl SchedulingContext<'_, '_> {
         self.slot_counts.count_on(server).saturating_sub(u32::from(slot.is_counted(server)))
     }
 
-    /// Scores a server by the job's strategy. The server orders in [`crate::fleet::Index`] are consistent with this score.
+    /// Scores a server by the job's strategy. The server orders in [`crate::schedule::fleet::Index`] are consistent with this score.
     pub fn score(&self, server: usize, slot: &Slot) -> Score {
         let host = &self.fleet.hosts[server];
         match self.request.strategy() {

@@ -89,7 +89,7 @@ pub struct RunInstruction {
     pub line: CommandLine,
     /// The heredocs that follow the instruction.
     pub heredocs: Vec<Heredoc>,
-    /// The unparsed values of the `--mount` flags; see [`crate::mount`].
+    /// The unparsed values of the `--mount` flags; see [`crate::parse::mount`].
     pub mounts: Vec<String>,
     /// The value of `--network`.
     pub network: Network,

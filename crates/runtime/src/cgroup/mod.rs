@@ -292,7 +292,7 @@ impl CgroupLayout {
     }
 
     /// Opens the files to which a single-threaded process writes `0` to join the cgroup `path`. In the tracking hierarchy
-    /// ([`CgroupLayout::tracking_dir`]) it joins the child cgroup `own` instead. [`crate::enter`] explains why `cgroup.procs` is
+    /// ([`CgroupLayout::tracking_dir`]) it joins the child cgroup `own` instead. [`crate::cgroup::join`] explains why `cgroup.procs` is
     /// avoided where possible.
     pub fn open_join_files(&self, path: &str, own: &str) -> Result<Vec<fs::File>> {
         let kept = self.tracking_dir(own);

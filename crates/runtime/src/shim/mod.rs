@@ -3,7 +3,7 @@
 //!
 //! `<program> shim <run directory of the pod>` reads its task from that directory, starts a new session and starts the
 //! containers. It prints one line on standard output that reports whether they are running. Its event loop then handles container
-//! output, exits and requests on the pod's socket. `<program> shim exec` runs [`crate::exec_helper`].
+//! output, exits and requests on the pod's socket. `<program> shim exec` runs [`crate::exec::helper`].
 
 mod client;
 mod container_stdin;

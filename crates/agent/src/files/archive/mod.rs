@@ -1,6 +1,6 @@
 //! Implements `cp`: copies parts of a container's root file system out and in as tar archives. All functions block.
 //!
-//! A container's files are untrusted, so every path is resolved without leaving the container's root (see `base::root`).
+//! A container's files are untrusted, so every path is resolved without leaving the container's root (see `base::rooted_dir`).
 
 mod container_path;
 mod copy;

@@ -10,7 +10,7 @@ use driver::{DriverError, image::BlobSource};
 use std::{io::Read, sync::Arc};
 use wire::server::ApiError;
 
-/// Handles `POST /v1/images:build`. The body is an archive as described in `api::build`. The returned record has a placeholder
+/// Handles `POST /v1/images:build`. The body is an archive as described in `api::image::build`. The returned record has a placeholder
 /// name, and the caller assigns the cluster-wide one.
 pub async fn build(State(ctx): AppState, body: Body) -> Result<Response, ApiError> {
     let mut archive = file_copy::body_reader(&ctx.scope, body);

@@ -1,7 +1,7 @@
 //! Keeps a server's routes and names correct while the manager is unreachable.
 //!
 //! With a manager, this module only waits for the acknowledgements of heartbeats to stop. Without one, it asks the other servers about
-//! their backends (`probe`), and [`crate::withheld`] decides which to take out.
+//! their backends (`probe`), and [`crate::manager::outage::withheld_backends`] decides which to take out.
 
 mod contact;
 mod peer_polling;

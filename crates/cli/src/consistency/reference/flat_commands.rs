@@ -21,7 +21,7 @@ it behaves the same. `addb` and `ugradejob` are spelled as they are in Flockport
 const DOCKER: &str = "## From Docker
 
 Roost accepts Docker's names for these commands. It also accepts Docker's `container` prefix, as in `container ls`. See
-[Coming from Docker](../tutorial.md).
+[Coming from Docker](../from-docker.md).
 ";
 
 const SHORTCUTS: &str = "## Shortcuts\n\nThese leave out the noun or the verb of a frequent command.\n";

@@ -39,7 +39,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the response waits for servers to delete the files: a minute less than the client's timeout
-/// ([`wire::client::ANSWER_TIMEOUT`]).
+/// ([`wire::client::RESPONSE_TIMEOUT`]).
 const DELETE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The query parameters for pruning images.

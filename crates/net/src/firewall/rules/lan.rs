@@ -61,7 +61,7 @@ pub fn render_pod_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> St
     out
 }
 
-/// Renders the table for a pod's [relay](crate::lan::relay), which forwards frames between each macvlan and its veth pair to the
+/// Renders the table for a pod's [relay](crate::pods::lan::relay), which forwards frames between each macvlan and its veth pair to the
 /// pod.
 pub fn render_relay_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
     let mut out = String::from(CLEAR);

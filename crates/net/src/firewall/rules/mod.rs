@@ -4,7 +4,7 @@
 //! the `dnat` to an address-and-port map that load balancing needs.
 //!
 //! *The host's firewall is respected*: all rules are in Roost's own tables, and no other table is changed. A base chain can drop
-//! what another table accepts, but cannot accept what another table drops. See [`crate::problems`].
+//! what another table accepts, but cannot accept what another table drops. See [`crate::firewall::conflicts`].
 
 mod allowed_sources;
 mod between_networks;

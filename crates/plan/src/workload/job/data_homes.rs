@@ -1,6 +1,6 @@
 //! Tracks the home of each job slot: the server that has the slot's data.
 //!
-//! A slot whose template has [data](crate::data) returns to its home or waits for it, because an empty volume of the same name on
+//! A slot whose template has [data](crate::storage::locality) returns to its home or waits for it, because an empty volume of the same name on
 //! another server would look like data loss. The slot starts elsewhere with empty volumes only if the user asked for that
 //! ([`JobSpec::emptied`]), or if its server was removed from the cluster.
 

@@ -275,7 +275,7 @@ fn device_as_file(node: &Node) -> Value {
     json!({ "path": node.target, "type": node.kind, "major": major, "minor": minor, "fileMode": node.mode, "uid": uid, "gid": gid })
 }
 
-/// Returns the `resources` object, which holds only device rules. Roost writes all other limits itself ([`crate::limits`]), as it
+/// Returns the `resources` object, which holds only device rules. Roost writes all other limits itself ([`crate::cgroup::limits`]), as it
 /// does when they are updated. On v1 it also writes the device rules itself.
 fn resources(input: &RenderInput<'_>) -> Value {
     let mut devices = vec![json!({ "allow": false, "access": "rwm" })];

@@ -1,7 +1,7 @@
 //! The default seccomp filter: an allow list of system calls, compiled to classic BPF.
 //!
 //! The list follows Docker's default profile. Calls for kernel modules, mounts, clocks, keyrings, kexec, kernel tracing and new
-//! namespaces are denied, unless the container has the capability that they need. `tests/published.rs` compares the two, call by
+//! namespaces are denied, unless the container has the capability that they need. `tests/docker_profile.rs` compares the two, call by
 //! call. Roost compiles the filter itself because that is a page of code, runs in microseconds, works for both the first process
 //! and `exec`, and needs no C library.
 
