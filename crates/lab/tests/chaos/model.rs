@@ -97,7 +97,7 @@ impl Model {
             // The change was rejected: there is no capacity while servers are lost, a predecessor is still being removed, or the
             // manager is not listening.
             4 | 6 => Outcome::Rejected,
-            8 if out.stderr.contains("nobody listens") => Outcome::Rejected,
+            8 if out.stderr.contains("nothing listens") => Outcome::Rejected,
             // The request was interrupted, so the change may or may not have been applied.
             1 | 8 => Outcome::Interrupted,
             code => panic!("{code} is an unexpected exit code\n{out}"),

@@ -75,7 +75,7 @@ impl Model {
             }
             // Nothing changes if the job's predecessor is still being removed, or if the manager was not listening.
             4 if out.stderr.contains("still being removed") => {}
-            8 if out.stderr.contains("nobody listens") => {}
+            8 if out.stderr.contains("nothing listens") => {}
             // The request was interrupted, so the change may or may not have been applied.
             1 | 8 => {
                 may.insert(new);

@@ -37,7 +37,7 @@ fn the_whole_lifecycle_works_from_any_other_server() {
         typed(&["freeze", &target]);
         assert_eq!(state(), InstanceState::Frozen);
         let refused = lab.command_on(here, &["exec", &target, "--", "/bin/true"]).run().assert_code(4);
-        let sentence = format!("error: container {target} is frozen\n  let it go on: roost unfreeze {target}\n");
+        let sentence = format!("error: container {target} is frozen\n  unfreeze it: roost unfreeze {target}\n");
         assert_eq!(refused.stderr, sentence);
         typed(&["unfreeze", &target]);
         assert_eq!(state(), InstanceState::Running);

@@ -96,10 +96,10 @@ fn a_change_runs_a_command_or_restarts_the_container() {
         "600",
     ]);
     let said = lab.command(&["config", "set", "app"]).stdin("bad").run().assert_code(1);
-    assert!(said.stderr.contains("picky: container main has new files, and could not be told"), "{said}");
+    assert!(said.stderr.contains("picky: container main has new files, and could not be notified"), "{said}");
     fails(&lab, "config rollback app", 1, "picky");
     let message = || lab.container("picky").message.unwrap_or_default();
-    eventually(TIMEOUT, "its failure", || message().contains("could not be told: command grep exited with code 1"));
+    eventually(TIMEOUT, "its failure", || message().contains("could not be notified: command grep exited with code 1"));
     run_with_stdin(&lab, &["config", "set", "app"], "good");
     eventually(TIMEOUT, "its success", || message().is_empty());
 }
@@ -201,13 +201,13 @@ fn wrong_input_is_one_sentence_and_changes_nothing() {
         (&["config", "add", "Nginx!"], 2, "Nginx!"),
         (&["config", "add", "x", "/nowhere"], 3, "there is no /nowhere on this machine"),
         (&["run", "-d", "--name", "c2", "--config", "none", "tiny"], 3, "no config none"),
-        (&["run", "-d", "--name", "c2", "--config", "app:/a/../b", "tiny", "sleep", "1"], 2, "is no place for a file"),
+        (&["run", "-d", "--name", "c2", "--config", "app:/a/../b", "tiny", "sleep", "1"], 2, "is not a valid file path"),
         (&["run", "-d", "--name", "c2", "--config", "app:/a", "--secret", "db:/a", "tiny", "sleep", "1"], 2, "/a"),
-        (&["run", "-d", "--name", "c2", "--config", "app:/a", "--on-change", "signal:NO", "tiny"], 2, "cannot be told"),
+        (&["run", "-d", "--name", "c2", "--config", "app:/a", "--on-change", "signal:NO", "tiny"], 2, "is not an action for --on-change"),
         (
             &["run", "-d", "--name", "c2", "--on-change", "restart", "tiny", "sleep", "1"],
             2,
-            "nothing that it is given can change",
+            "none of its files can change",
         ),
     ] {
         let stderr = sentence(words, code);

@@ -120,7 +120,7 @@ fn host_names_aliases_and_dns_settings_apply() {
     // An alias cannot take a container's name, and a container cannot take an alias.
     let alias = |alias: &str| template("sleep 600", &json!({}), &json!({"naming": {"aliases": [alias]}}));
     assert!(create_rejected(&lab, "x", &alias("db")).contains("cannot be an alias"));
-    assert!(create_rejected(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("whose alias it is"));
+    assert!(create_rejected(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("is an alias of"));
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn exec_restores_the_terminal_whatever_happens() {
     terminal.wait_until_raw();
     lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
     let shown = terminal.wait(8);
-    assert!(shown.contains("error: ") && shown.contains("broke off"), "{shown}");
+    assert!(shown.contains("error: ") && shown.contains("was lost"), "{shown}");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn attach_detach_and_reattach_work_across_servers() {
     wait_for_prompt(&terminal);
     terminal.send_keys(DETACH);
     let shown = terminal.wait(0);
-    assert!(shown.contains("detached from s2:c1, which runs on"), "{shown}");
+    assert!(shown.contains("detached from s2:c1, which keeps running"), "{shown}");
     assert!(is_running(&lab, "c1"));
     // Attach again from the container's own server, and from the manager's server with piped input.
     let mut again = at_terminal(&lab, "s2", &["attach", "c1"]);
@@ -271,7 +271,7 @@ fn without_a_terminal_ctrl_c_detaches_attach_and_stops_run() {
         assert!(!terminal.is_raw());
         terminal.send_keys(CTRL_C);
         let shown = terminal.wait(130);
-        assert_eq!(shown.contains("no longer watching c1") && shown.contains("which runs on"), args[0] == "attach", "{shown}");
+        assert_eq!(shown.contains("no longer watching c1") && shown.contains("which keeps running"), args[0] == "attach", "{shown}");
     }
     assert!(is_running(&lab, "c1"));
     // `cat` handles no signal and, as PID 1, would ignore SIGINT. It must still exit with 130.
@@ -291,7 +291,7 @@ fn killing_the_agent_breaks_the_connection_but_not_the_program() {
     lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
     for terminal in [attached, run] {
         let shown = terminal.wait(8);
-        assert!(shown.contains("error: ") && shown.contains("broke off"), "{shown}");
+        assert!(shown.contains("error: ") && shown.contains("was lost"), "{shown}");
     }
     eventually(TIMEOUT, "the agent is back", || {
         lab.roost_process("s2", "agent").is_some() && lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0

@@ -73,7 +73,7 @@ fn disk_io_is_throttled_and_device_rules_apply() {
     if scheduler.contains("[bfq]") {
         weighed.assert_code(0);
     } else if !is_v2() {
-        assert!(weighed.assert_code(125).stderr.contains("this server's kernel gives nobody a weight on its disks"));
+        assert!(weighed.assert_code(125).stderr.contains("this server's kernel does not support a weight on its disks"));
     }
 
     // A container cannot open `/dev/fuse` unless a device rule allows it.
@@ -152,7 +152,7 @@ fn exec_can_be_privileged_and_survives_a_detach() {
     terminal.wait_for("up");
     terminal.send_keys("ab");
     let said = terminal.wait(0);
-    assert!(said.contains("left the command, which runs on in web"), "{said}");
+    assert!(said.contains("detached from the command, which keeps running in web"), "{said}");
     eventually(TIMEOUT, "the detached command finished", || shell(&lab, "docker exec web ls /gone-on").run().code == 0);
 }
 

@@ -579,7 +579,7 @@ fn cluster_images_are_pulled_by_name_from_any_server() {
         .run()
         .assert_code(0);
     let out = fixture.lab.fails(&["image", "push", "again", "127.0.0.1:7445/copy:2"], 1);
-    let sentence = "error: registry 127.0.0.1:7445 refuses us copy:2: it does not exist there, or needs a login (roost login)\n";
+    let sentence = "error: registry 127.0.0.1:7445 denies access to copy:2: it does not exist there, or needs a login (roost login)\n";
     assert!(out.stderr.ends_with(sentence), "{out}");
     for name in ["again", "127.0.0.1:7445/team/tiny:1", "copy:1"] {
         assert_eq!(fixture.lab.json(&["image", "show", name])["digest"].as_str(), Some(digest.as_str()), "{name}");

@@ -119,7 +119,7 @@ fn overlaps_are_refused(lab: &Lab) {
         ("run -d s1:x tiny -p 7000-7443:7000-7443", 4, "port 7443 of 7000-7443 is Roost's own"),
         ("run -d s1:x tiny -p 59000-61000:59000-61000", 4, "port 60000 of 59000-61000 is taken on s1 by the program"),
         ("publish a 14000-14100:1000-1100", 2, "port range 14000-14100 is published twice"),
-        ("unpublish a 30000-31000", 3, "port range 30000-31000 does not lead to a"),
+        ("unpublish a 30000-31000", 3, "port range 30000-31000 is not published for a"),
     ] {
         fails(lab, &format!("{line}{}", if line.contains("tiny") { " -- /bin/sleep 9" } else { "" }), code, says);
     }

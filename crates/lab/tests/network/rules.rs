@@ -90,7 +90,7 @@ fn a_rule_can_cover_one_port_and_deny_overrides_allow() {
         (&["allow", "vxlan", "vxlan"], 2, "between two networks"),
         (&["allow", "vxlan", "routed", "0"], 2, "1 to 65535"),
         (&["allow", "vxlan", "routed", "http"], 2, "5432 or 53/udp"),
-        (&["allow", "vxlan", "safe"], 4, "encrypted"),
+        (&["allow", "vxlan", "safe"], 4, "one encrypts its traffic"),
     ] {
         assert!(lab.fails(&[&["rule", "add"], words].concat(), code).stderr.contains(why), "{words:?}");
     }

@@ -141,7 +141,7 @@ async fn only_servers_of_the_cluster_may_call_the_api() {
     for client in [user, Client::join(&token).unwrap()] {
         let error = client.get::<IgnoredAny>(STATS).await.unwrap_err();
         assert_eq!(error.kind, Kind::NotAllowed, "{error}");
-        assert!(error.message.ends_with("may not speak with agents: ask the manager"), "{error}");
+        assert!(error.message.ends_with("may not call agents directly: ask the manager"), "{error}");
     }
     api.client.get::<IgnoredAny>(STATS).await.unwrap();
 }

@@ -47,7 +47,7 @@ fn tokens_that_are_wrong_used_up_expired_or_damaged() {
     assert!(lab.roost_process("s2", "agent").is_none());
     let ls = lab.command_on("s2", &["ls"]).env("ROOST_SOCKET", api::path::SOCKET);
     assert_snapshot!(ls.run().assert_code(8).stderr, @r"
-    error: roost is not running here: nobody listens on /run/roost/api.sock
+    error: roost is not running here: nothing listens on /run/roost/api.sock
       start it: roost up -d
     ");
 }
@@ -133,7 +133,7 @@ fn without_credentials() {
     for server in ["10.200.0.1", "10.200.0.2"] {
         let out = external_curl(&lab, &[&format!("https://{server}:7444/v1/stats")]).assert_code(0);
         insta::allow_duplicates!(assert_snapshot!(out.stdout, @r#"
-        {"kind":"not_allowed","message":"somebody without a certificate may not speak with agents: ask the manager"}
+        {"kind":"not_allowed","message":"a client without a certificate may not call agents directly: ask the manager"}
         403
         "#));
         for port in [7443, 7444].into_iter().filter(|port| *port == 7444 || server.ends_with(".1")) {

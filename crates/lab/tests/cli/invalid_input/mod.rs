@@ -98,7 +98,7 @@ fn containers() {
     assert_snapshot!(rejected(&lab, "run -d c1 tiny --health-http x", 2), @r#"error: "x" is not an HTTP check: write a port and a path, as in 80/health"#);
     assert_snapshot!(rejected(&lab, "run -d gateway tiny", 2), @"error: gateway means something else on a network: choose another name");
     assert_snapshot!(rejected(&lab, "rename web s2", 4), @"error: there is a server s2: choose another name");
-    assert_snapshot!(rejected(&lab, "run --rm --restart always c1 tiny", 2), @"error: what is always started again never ends, and is never removed: leave out --rm or --restart always");
+    assert_snapshot!(rejected(&lab, "run --rm --restart always c1 tiny", 2), @"error: a container that always restarts is never removed: leave out --rm or --restart always");
     assert_snapshot!(rejected(&lab, "run -d c1 tiny -v /srv:/data -v /tmp:/data/", 2), @"error: /data of container main is mounted twice: leave one out");
     // With several names, each one is tried and each error is printed. The first error sets the exit code.
     assert_snapshot!(rejected(&lab, "rm nobody web web/3", 3), @r"
@@ -131,7 +131,7 @@ fn containers() {
     error: no container nobody
       see: roost ls
     ");
-    assert_snapshot!(rejected(&lab, "unpublish web 99", 3), @"error: port 99 does not lead to web");
+    assert_snapshot!(rejected(&lab, "unpublish web 99", 3), @"error: port 99 is not published for web");
     assert_snapshot!(rejected(&lab, "cp web:/nothing /tmp/nothing", 3), @"error: /nothing does not exist in the container");
     assert_snapshot!(rejected(&lab, "cp web:/dev/zero /tmp/zero", 2), @"error: /dev/zero is a device or a socket, which cannot be copied");
     assert_snapshot!(rejected(&lab, "cp /nothing web:/tmp", 3), @"error: there is no /nothing on this machine");
@@ -355,7 +355,7 @@ fn without_a_daemon_the_error_explains_how_to_start_one() {
     let lab = Lab::up(1);
     let out = lab.command(&["ls"]).env("ROOST_SOCKET", "/nowhere/api.sock").run().assert_code(8);
     assert_snapshot!(out.stderr, @r"
-    error: roost is not running here: nobody listens on /nowhere/api.sock
+    error: roost is not running here: nothing listens on /nowhere/api.sock
       start it: roost up -d
     ");
 }

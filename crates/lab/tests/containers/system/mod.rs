@@ -38,7 +38,7 @@ fn a_whole_debian_is_made_lives_and_shuts_down() {
     let lab = Lab::up(2);
     let words = ["create", "s2:c1", "debian/bookworm", "--type", "system", "--memory", "300M", "--pids", "200"];
     let made = lab.command(&words).timeout(BOOTSTRAP_TIMEOUT).run().assert_code(0);
-    assert!(made.stderr.contains("making it from packages"), "{made}");
+    assert!(made.stderr.contains("building it from packages"), "{made}");
     let events = lab.ok(&["events"]).stdout;
     assert!(events.contains("copied to s1"), "its instances on other servers would wait for it: {events}");
     lab.ok(&["start", "c1"]);
@@ -165,7 +165,7 @@ fn privileged_containers_and_rejected_lxc_options() {
         assert!(out.stderr.contains(said), "{out}");
     }
     let out = lab.roost(&["create", "c3", "debian/bookworm", "--dry-run"]).assert_code(2);
-    assert!(out.stdout.contains("make image debian/bookworm from packages"), "{out}");
+    assert!(out.stdout.contains("build image debian/bookworm from packages"), "{out}");
     // The limits of an application container can be changed too.
     lab.ok(&["run", "-d", "s2:app", "tiny", "--memory", "64M", "--", "/bin/sleep", "600"]);
     lab.ok(&["set", "app", "--memory", "none", "--pids", "5"]);

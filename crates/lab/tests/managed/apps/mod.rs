@@ -262,7 +262,7 @@ fn check_installed_app(store: &Fixture) {
     store.assert_rejected(
         &["get", "notes", "mine", "-u", "notes.example"],
         4,
-        "host name notes.example leads to container notes already",
+        "host name notes.example points to container notes already",
     );
     assert_eq!(app_containers(lab).len(), 2);
     let got: Vec<AppRecord> = lab.get(&["apps", "got"]);
@@ -324,7 +324,7 @@ fn an_invalid_or_failed_get_leaves_nothing() {
         (&["get", "notes", "--from", "packages"], 2, "notes cannot be made of packages"),
         (&["get", "notes", "--server", "s9"], 3, "no server s9"),
         (&["get", "notes", "-u", "a.internal"], 2, "a.internal is in the cluster's own domain internal"),
-        (&["get", "ghost"], 2, "ghost must know the address people reach it at"),
+        (&["get", "ghost"], 2, "ghost needs its public address"),
     ] {
         store.assert_rejected(args, code, says);
         assert!(lab.containers().is_empty(), "{args:?}");

@@ -161,7 +161,7 @@ fn check_invalid_input(lab: &Lab) {
         (&["addws", "s9"][..], 3, "no server s9"),
         (&["addws", "s2", "-n", "minio"], 4, "there is a container minio already"),
         (&["pubapp", "nginx9", "a.example", "minio.app:80"], 3, "no webserver nginx9"),
-        (&["pubapp", "nginx1", "a.example", "minio.app"], 2, "does not say where it is served"),
+        (&["pubapp", "nginx1", "a.example", "minio.app"], 2, "is not a backend address"),
         (&["pubapp", "nginx1", "a", "minio.app:80"], 2, "is not a host name"),
         (&["pubapp", "nginx1", "a.example;", "minio.app:80"], 2, "is not a host name"),
         (&["pubapp", "nginx1", "myminio.org", "wordpress.app:80"], 4, "has myminio.org already"),

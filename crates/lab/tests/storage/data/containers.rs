@@ -70,7 +70,7 @@ fn a_restore_names_the_volumes(lab: &Lab) {
     ok(lab, "snapshot original all --volumes");
     write_marks(lab, "original", "/a /b /c", "second");
     let out = ok(lab, "snapshot restore original files");
-    assert!(out.stderr.contains("volume plain is not restored") && !out.stderr.contains("is as it was"), "{out}");
+    assert!(out.stderr.contains("volume plain is not restored") && !out.stderr.contains("is restored from snapshot"), "{out}");
     assert_eq!(read_marks(lab, "original", "/a /b /c"), "second second first");
     assert_prints(lab, "snapshot restore original all", "volume plain is also rolled back for neighbour");
     assert_eq!(read_marks(lab, "original", "/a /b /c"), "first first first");
