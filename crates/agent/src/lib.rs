@@ -117,10 +117,7 @@ pub enum AgentError {
     Wire(#[from] api::Error),
     /// A directory could not be created.
     #[error("agent: directory {path}: {source}")]
-    Directory {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    Directory { path: PathBuf, source: std::io::Error },
 }
 
 /// Runs the agent until the scope stops. Pods keep running afterwards.

@@ -1,6 +1,6 @@
 //! Operations on a restic repository. Read-only operations take no lock, so they work on a read-only or full disk.
 
-use crate::{Progress, cannot, restic::Restic};
+use crate::{Progress, error_context, restic::Restic};
 use api::{
     Bytes, Error, Result,
     backup::{Location, ResticSnapshot, session::Access},
@@ -83,7 +83,9 @@ impl Repository {
             return Err(Error::not_found(format!("there is no repository in {}: is its disk mounted?", path.display())));
         }
         let text = self.restic.output(&["snapshots", "--json", "--no-lock"], &self.failure("open"))?;
-        Ok(serde_json::from_slice::<Option<_>>(&text).map_err(cannot("read restic's list of snapshots"))?.unwrap_or_default())
+        Ok(serde_json::from_slice::<Option<_>>(&text)
+            .map_err(error_context("read restic's list of snapshots"))?
+            .unwrap_or_default())
     }
 
     /// Runs a command that takes a lock. If it fails while locks exist, unlocks the repository and retries once. restic removes

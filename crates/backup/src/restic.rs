@@ -1,6 +1,6 @@
 //! Runs restic. Secrets are passed as in-memory files, never as arguments or environment variables.
 
-use crate::cannot;
+use crate::error_context;
 use api::{
     Error, Result,
     backup::{Location, session::Access},
@@ -69,9 +69,10 @@ impl Restic {
     /// Creates an in-memory file with this text and returns its path. The path is in this process's `/proc` entry, because ssh
     /// closes inherited descriptors.
     fn create_memory_file(&mut self, text: &str) -> Result<String> {
-        let mut file = File::from(memfd_create(c"secret", MFdFlags::MFD_CLOEXEC).map_err(cannot("make a file in memory"))?);
+        let mut file =
+            File::from(memfd_create(c"secret", MFdFlags::MFD_CLOEXEC).map_err(error_context("make a file in memory"))?);
         let written = file.set_permissions(Permissions::from_mode(0o600)).and_then(|()| writeln!(file, "{text}"));
-        written.map_err(cannot("write a file in memory"))?;
+        written.map_err(error_context("write a file in memory"))?;
         let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
         self.secrets.push(file);
         Ok(path)
@@ -95,7 +96,7 @@ impl Restic {
     pub fn run(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
         let mut child = self.command(arguments).spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Error::failed("restic is not installed").hint("install it: apt install restic"),
-            _ => cannot("start restic")(error),
+            _ => error_context("start restic")(error),
         })?;
         let (output, errors) = (child.stdout.take(), child.stderr.take());
         let details = std::thread::scope(|scope| {
@@ -103,7 +104,7 @@ impl Restic {
             lines(output).for_each(|line| each(&line));
             stderr_reader.join().unwrap_or_default()
         });
-        let status = child.wait().map_err(cannot("wait for restic"))?;
+        let status = child.wait().map_err(error_context("wait for restic"))?;
         let details = [self.take_ssh_log(), details].concat();
         let details = if details.is_empty() { vec![format!("restic ended with {status}")] } else { details };
         if status.success() { Ok(()) } else { Err(Error { details, ..Error::failed(failure) }) }

@@ -1,7 +1,7 @@
 //! The scratch directory, which stages data for a restic snapshot or from one.
 
 use crate::{
-    Progress, cannot,
+    Progress, error_context,
     local_fs::{copy, create_private_dir},
     merge_files::TreeEntry,
     repository::Repository,
@@ -62,7 +62,7 @@ impl Scratch {
     /// Creates the directory, for root only.
     pub fn new(access: Access, directory: &Path) -> Result<Self> {
         let data = directory.join(DATA);
-        create_private_dir(&data).map_err(cannot("create a scratch directory"))?;
+        create_private_dir(&data).map_err(error_context("create a scratch directory"))?;
         Ok(Self { repository: Repository::new(access, directory)?, data, births: BTreeMap::new() })
     }
 
@@ -79,7 +79,7 @@ impl Scratch {
         let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
         present
             .map(|(item, from)| {
-                Ok((item.clone(), LocalCopy::new(from, &self.item_path(item)?).map_err(cannot(format!("copy {item}")))?))
+                Ok((item.clone(), LocalCopy::new(from, &self.item_path(item)?).map_err(error_context(format!("copy {item}")))?))
             })
             .collect()
     }
@@ -90,12 +90,12 @@ impl Scratch {
             create_private_dir(path.parent().unwrap_or(&path))?;
             File::options().write(true).create_new(true).mode(0o600).open(&path)?.write_all(&serde_json::to_vec(value)?)
         };
-        write().map_err(cannot(format!("write {item}")))
+        write().map_err(error_context(format!("write {item}")))
     }
 
     pub(crate) fn save(&self, host: &str, mut tags: Vec<String>, contents: Contents, progress: Progress<'_>) -> Result<String> {
         progress("computing digests".to_owned());
-        let items = self.manifests().map_err(cannot("read the copied data"))?;
+        let items = self.manifests().map_err(error_context("read the copied data"))?;
         if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&contents::volume(name))) {
             return Err(Error::not_found(format!("volume {gone} has vanished")));
         }
@@ -129,7 +129,7 @@ impl Scratch {
     /// Reads a snapshot's index.
     pub fn open(&self, snapshot: &str) -> Result<Index> {
         let index: Index =
-            serde_json::from_slice(&self.repository.read(snapshot, INDEX_FILE)?).map_err(cannot("read the index"))?;
+            serde_json::from_slice(&self.repository.read(snapshot, INDEX_FILE)?).map_err(error_context("read the index"))?;
         if index.format > FORMAT_VERSION {
             return Err(Error::failed("a newer Roost made this restore point: install that version"));
         }
@@ -155,19 +155,20 @@ impl Scratch {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
                 Error::not_found(sanitise_message(format!("the restore point has no {from:?} in volume {volume}")))
             }
-            _ => cannot(format!("read the restored {from:?}"))(error),
+            _ => error_context(format!("read the restored {from:?}"))(error),
         })?;
-        fetched.merge_into(to, &files.to, files.replace).map_err(cannot(format!("restore {:?}", files.to)))
+        fetched.merge_into(to, &files.to, files.replace).map_err(error_context(format!("restore {:?}", files.to)))
     }
 
     fn verify(&self, item: &str, saved: &Manifest) -> Result<()> {
         let path = self.item_path(item)?;
-        let found = saved.repair(&path).and_then(|()| Manifest::from_path(&path)).map_err(cannot(format!("verify {item}")))?;
+        let found =
+            saved.repair(&path).and_then(|()| Manifest::from_path(&path)).map_err(error_context(format!("verify {item}")))?;
         (found.digest == saved.digest).then_some(()).ok_or_else(|| Error::failed(format!("{item} differs from what was saved")))
     }
 
     fn check_free_space(&self, size: Bytes) -> Result<()> {
-        let disk = nix::sys::statvfs::statvfs(&self.data).map_err(cannot("read the free space"))?;
+        let disk = nix::sys::statvfs::statvfs(&self.data).map_err(error_context("read the free space"))?;
         let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_DIVISOR).min(RESERVE_MAX);
         let free = Bytes((disk.blocks_available() * disk.fragment_size()).saturating_sub(reserve));
         let full = || Error::failed(format!("the restored data needs {size}, and the disk has {free} to spare"));
@@ -176,14 +177,14 @@ impl Scratch {
 
     /// Reads the manager's saved state, which must have been fetched already.
     pub fn state(&self) -> Result<ManagerState> {
-        let text = fs::read(self.item_path(STATE)?).map_err(cannot("read the cluster's state"))?;
-        serde_json::from_slice(&text).map_err(cannot("read the cluster's state"))
+        let text = fs::read(self.item_path(STATE)?).map_err(error_context("read the cluster's state"))?;
+        serde_json::from_slice(&text).map_err(error_context("read the cluster's state"))
     }
 
     /// Moves a fetched item to its destination. A missing item is skipped, because a container that never ran has no files.
     pub fn install(&self, item: &str, to: &Path, replace: bool) -> Result<()> {
         let from = self.item_path(item)?;
-        if from.exists() { install(&from, to, replace).map_err(cannot(format!("restore {item}"))) } else { Ok(()) }
+        if from.exists() { install(&from, to, replace).map_err(error_context(format!("restore {item}"))) } else { Ok(()) }
     }
 }
 

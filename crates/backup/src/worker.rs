@@ -1,7 +1,7 @@
 //! The worker process: reads tasks from standard input, and writes replies to standard output.
 
 use crate::{
-    cannot,
+    error_context,
     scratch::{Index, Scratch},
 };
 use api::{
@@ -49,11 +49,13 @@ fn out_of_order() -> Error {
 }
 
 fn encode_result(result: Result<impl Serialize>) -> Result<Value> {
-    serde_json::to_value(result?).map_err(cannot("write an answer"))
+    serde_json::to_value(result?).map_err(error_context("write an answer"))
 }
 
 fn catch_up(copies: &mut [(String, LocalCopy)]) -> Result<()> {
-    copies.iter_mut().try_for_each(|(item, copy)| copy.round().map_err(cannot(format!("copy {item} to the scratch directory"))))
+    copies
+        .iter_mut()
+        .try_for_each(|(item, copy)| copy.round().map_err(error_context(format!("copy {item} to the scratch directory"))))
 }
 
 struct Worker {

@@ -1,7 +1,7 @@
 //! The build cache: step results by a key of all their inputs, and the directories of `--mount=type=cache`.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::work_dir,
 };
 use api::Timestamp;
@@ -99,12 +99,12 @@ impl Cache {
     /// Deletes all cache entries, and all cache mounts that no build is using. Returns the bytes freed from cache mounts.
     pub fn clear(&self) -> Result<u64> {
         let mut freed = 0;
-        let listed = |directory: &Path| fs::read_dir(directory).map_err(Error::io(cannot("list", directory)));
+        let listed = |directory: &Path| fs::read_dir(directory).map_err(Error::io(io_context("list", directory)));
         for entry in listed(&self.steps)?.chain(listed(&self.reads)?).flatten() {
             match fs::remove_file(entry.path()) {
                 // The file was a temporary one that has just been renamed, or a concurrent call removed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.map_err(Error::io(cannot("remove", &entry.path())))?,
+                other => other.map_err(Error::io(io_context("remove", &entry.path())))?,
             }
         }
         for cache in listed(&self.mounts)?.flatten() {
@@ -135,11 +135,12 @@ pub fn try_lock_shared(path: &Path) -> Result<Option<Flock<File>>> {
 }
 
 fn lock(path: &Path, how: FlockArg) -> Result<Option<Flock<File>>> {
-    let file = File::options().create(true).truncate(false).write(true).open(path).map_err(Error::io(cannot("open", path)))?;
+    let file =
+        File::options().create(true).truncate(false).write(true).open(path).map_err(Error::io(io_context("open", path)))?;
     match Flock::lock(file, how) {
         Ok(held) => Ok(Some(held)),
         Err((_, nix::errno::Errno::EWOULDBLOCK)) => Ok(None),
-        Err((_, error)) => Err(Error::errno(cannot("lock", path))(error)),
+        Err((_, error)) => Err(Error::errno(io_context("lock", path))(error)),
     }
 }
 

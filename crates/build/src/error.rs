@@ -96,7 +96,7 @@ impl Error {
 }
 
 /// Formats "cannot `doing` `path`", the context for an I/O error.
-pub fn cannot(doing: &str, path: &Path) -> String {
+pub fn io_context(doing: &str, path: &Path) -> String {
     format!("cannot {doing} {}", path.display())
 }
 

@@ -2,7 +2,7 @@
 //! process unpacks.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::work_dir::WorkDir,
 };
 use api::image::build::{BLOCK, BuildRequest, CONTEXT, REQUEST_MEMBER, member_size, padding};
@@ -31,7 +31,8 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
     archive.read_exact(&mut content).map_err(cut())?;
     content.truncate(usize::try_from(size).unwrap_or_default());
     let request = serde_json::from_slice(&content);
-    let request = request.map_err(|error| Error::Invalid(format!("the upload is not a valid build: {REQUEST_MEMBER}: {error}")))?;
+    let request =
+        request.map_err(|error| Error::Invalid(format!("the upload is not a valid build: {REQUEST_MEMBER}: {error}")))?;
     let whole = work.create_subdir()?;
     layers.unpack(archive, &whole, "the build context")?;
     let context = whole.join(CONTEXT.trim_end_matches('/'));
@@ -39,7 +40,7 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
         Ok(meta) if meta.is_dir() => {}
         Ok(_) => return Err(Error::Invalid(format!("the upload is not a valid build: its {CONTEXT} is not a directory"))),
         // The client sends no archive entry for an empty context.
-        Err(_) => fs::create_dir(&context).map_err(Error::io(cannot("make", &context)))?,
+        Err(_) => fs::create_dir(&context).map_err(Error::io(io_context("make", &context)))?,
     }
     Ok(BuildInput { request, context })
 }
@@ -48,7 +49,7 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
 pub fn unpack_if_archive(file: &mut fs::File, layers: &dyn Layers, work: &WorkDir, shown: &Path) -> Result<Option<PathBuf>> {
     use std::io::Seek as _;
     let is_archive = layers.is_archive(file);
-    file.rewind().map_err(Error::io(cannot("read", shown)))?;
+    file.rewind().map_err(Error::io(io_context("read", shown)))?;
     if !is_archive {
         return Ok(None);
     }

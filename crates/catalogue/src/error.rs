@@ -87,9 +87,7 @@ pub enum RequestError {
     },
     /// A setting refers to the app's public address, but the request has none.
     #[error("{app} needs its public address: give it with -u, as in -u {app}.example.org")]
-    MissingUrl {
-        app: String,
-    },
+    MissingUrl { app: String },
     /// The public address is not a valid host name or URL.
     #[error("{url:?} is not an address: write a name, as in blog.example.org, or a URL, as in https://example.org/blog")]
     BadUrl {

@@ -226,7 +226,9 @@ pub async fn wait_for_routes(client: &Client) {
             let names: Vec<&str> = behind.iter().map(Name::as_str).collect();
             crate::output::message::note(&format!("  {} has not updated its DNS names and ports yet", names.join(", ")));
         }
-        Err(error) => crate::output::message::note(&format!("  cannot check whether DNS names and ports are up to date: {error}")),
+        Err(error) => {
+            crate::output::message::note(&format!("  cannot check whether DNS names and ports are up to date: {error}"))
+        }
     }
 }
 
@@ -257,8 +259,10 @@ pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) ->
 
 /// Builds the error for a wait that timed out, with the last status as a detail.
 fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
-    let error =
-        Error::not_placed(format!("{name} has not reached the requested state after {} s; the change itself goes on", timeout.as_secs()));
+    let error = Error::not_placed(format!(
+        "{name} has not reached the requested state after {} s; the change itself goes on",
+        timeout.as_secs()
+    ));
     let error = if last.is_empty() { error } else { error.detail(format!("so far: {last}")) };
     error.hint(format!("see: roost why {name}"))
 }

@@ -39,7 +39,7 @@ pub trait Content: Uploads + Registries {
     fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError>;
 
     /// Returns the digests of all content stored with [`Content::hold`].
-    fn held(&self) -> Vec<String>;
+    fn held_digests(&self) -> Vec<String>;
 
     /// Returns the size of a blob in bytes if it is present, and protects the blob from removal for an hour.
     fn size(&self, digest: &str) -> Option<u64>;

@@ -55,7 +55,7 @@ pub trait Ports: Send + Sync {
     fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort>;
 
     /// Lists every port that a program on the server is currently using.
-    fn held(&self) -> Vec<HeldPort>;
+    fn bound_ports(&self) -> Vec<HeldPort>;
 
     /// Counts the TCP connections to the ports that a process or its descendants listen on. This is used to drain a pod in the
     /// host network.

@@ -33,7 +33,11 @@ fn check_name(text: &str) {
             if whole.len() > MAX_NAME_LENGTH {
                 return;
             }
-            assert_eq!(image::reference(&whole).map(|again| again.to_string()).ok(), Some(whole), "printing and reparsing changes the reference");
+            assert_eq!(
+                image::reference(&whole).map(|again| again.to_string()).ok(),
+                Some(whole),
+                "printing and reparsing changes the reference"
+            );
         }
         Err(error) => crate::check_message(&error),
     }

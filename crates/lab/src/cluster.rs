@@ -57,8 +57,10 @@ impl Lab {
         static NEXT: AtomicU32 = AtomicU32::new(1);
         remove_stale_sandboxes();
         let name = format!("{PREFIX}{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let files =
-            tempfile::Builder::new().prefix("roost-lab-").tempdir().unwrap_or_else(|error| panic!("a temporary directory: {error}"));
+        let files = tempfile::Builder::new()
+            .prefix("roost-lab-")
+            .tempdir()
+            .unwrap_or_else(|error| panic!("a temporary directory: {error}"));
         let lab = Self {
             name,
             servers,

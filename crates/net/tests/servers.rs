@@ -393,7 +393,7 @@ fn published_ports_are_reserved_and_conflicts_are_reported() {
         lab.server(1).inside(|| server.args(["httpd", "-f", "-p", port]).stderr(std::process::Stdio::null()).spawn().unwrap())
     };
     let mut first = serve("8080");
-    let held = || lab.server(1).inside(|| ports.held());
+    let held = || lab.server(1).inside(|| ports.bound_ports());
     let begun = base::env::instant();
     while held().is_empty() && begun.elapsed() < WAIT_TIMEOUT {
         std::thread::sleep(Duration::from_millis(10));

@@ -196,7 +196,9 @@ pub enum Problem {
     StageNumber { what: &'static str, number: String, count: usize },
     #[error("{what} is empty: name a stage or an image")]
     EmptyFrom { what: &'static str },
-    #[error("{what}={value} depends on a variable, which is expanded too late: write FROM {value} AS name above, and use the name")]
+    #[error(
+        "{what}={value} depends on a variable, which is expanded too late: write FROM {value} AS name above, and use the name"
+    )]
     VariableFrom { what: &'static str, value: String },
     #[error("the stage {name} is needed here, but is defined below, in line {line}: move it above")]
     StageBelow { name: String, line: u32 },

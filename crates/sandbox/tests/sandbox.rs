@@ -67,7 +67,11 @@ fn a_server_has_its_own_namespaces_and_directories() {
     assert!(stdout_of(&sandbox, "s1", &["ip", "route"]).contains("default via 10.200.0.254"));
     let outer = format!("--net={}", api::path::OUTER_NETWORK);
     let ours = fs::read_link("/proc/self/ns/net").unwrap().display().to_string();
-    assert_eq!(stdout_of(&sandbox, "s1", &["nsenter", &outer, "readlink", "/proc/self/ns/net"]), ours, "the machine's network namespace is available");
+    assert_eq!(
+        stdout_of(&sandbox, "s1", &["nsenter", &outer, "readlink", "/proc/self/ns/net"]),
+        ours,
+        "the machine's network namespace is available"
+    );
 }
 
 #[test]

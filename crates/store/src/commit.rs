@@ -74,14 +74,9 @@ impl Guard {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Sets the key to this value.
-    Put {
-        key: String,
-        value: Bytes,
-    },
+    Put { key: String, value: Bytes },
     /// Deletes the key. It has no effect if the key does not exist.
-    Delete {
-        key: String,
-    },
+    Delete { key: String },
 }
 
 impl Write {

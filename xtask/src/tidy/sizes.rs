@@ -155,10 +155,8 @@ impl<'ast> Visit<'ast> for Visitor<'_> {
     fn visit_item_trait(&mut self, item: &'ast ItemTrait) {
         let methods = item.items.iter().filter(|item| matches!(item, TraitItem::Fn(_))).count();
         if methods > MAX_METHODS {
-            let says = format!(
-                "the trait `{}` has {methods} methods, over the limit of {MAX_METHODS}: split it by caller",
-                item.ident
-            );
+            let says =
+                format!("the trait `{}` has {methods} methods, over the limit of {MAX_METHODS}: split it by caller", item.ident);
             self.report(item.trait_token.span.start().line, format!("trait-methods/{}", item.ident), says, methods);
         }
         self.with_owner(item.ident.to_string(), false, |walk| visit::visit_item_trait(walk, item));

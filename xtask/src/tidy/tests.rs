@@ -123,7 +123,8 @@ fn a_base_that_grows() {
         findings(&changes)
     };
     assert_eq!(base(150), NONE);
-    let says = "crates/base/Cargo.toml:1: base has 1501 lines, over the limit of 1500: move out the code that is specific to Roost";
+    let says =
+        "crates/base/Cargo.toml:1: base has 1501 lines, over the limit of 1500: move out the code that is specific to Roost";
     assert_eq!(base(151), [says]);
 }
 

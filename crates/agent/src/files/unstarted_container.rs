@@ -56,7 +56,9 @@ fn fetch_images(ctx: &AgentContext, id: InstanceId) -> Result<()> {
         let (told, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(|| exec::instance_not_found(id))?;
         if told.pod.wanted != Wanted::Run || told.pod.power != Power::Off {
             let display = &told.pod.display;
-            return Err(Error::conflict(format!("{display} has no files at this moment, because it is starting or being removed")));
+            return Err(Error::conflict(format!(
+                "{display} has no files at this moment, because it is starting or being removed"
+            )));
         }
         (run_spec::digests(told.template), (ctx.sources)(assignment))
     };

@@ -178,7 +178,7 @@ pub async fn stats(
 /// Handles `GET /v1/ports`: returns the ports that are currently in use on this server.
 pub async fn ports(State(ctx): AppState) -> Result<Json<Vec<HeldPort>>, ApiError> {
     let ports = Arc::clone(&ctx.drivers.ports);
-    Ok(Json(Scope::blocking(move || ports.held()).await.map_err(Error::failed)?))
+    Ok(Json(Scope::blocking(move || ports.bound_ports()).await.map_err(Error::failed)?))
 }
 
 fn usage(ctx: &AgentContext, id: InstanceId) -> Option<InstanceStats> {

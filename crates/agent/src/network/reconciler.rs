@@ -71,10 +71,10 @@ async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String
         let mut taken = ports.reserve(&singles.iter().map(|route| (route.port, route.protocol)).collect());
         let mut open = without_taken_ports(&wanted, &taken);
         if !ranges.is_empty() {
-            taken.extend(exclude_server_ports(&mut open, &ports.held()));
+            taken.extend(exclude_server_ports(&mut open, &ports.bound_ports()));
         }
         let result = network.ensure(&open);
-        let seen = if verify { Some((network.problems(), ports.held())) } else { None };
+        let seen = if verify { Some((network.problems(), ports.bound_ports())) } else { None };
         (wanted, taken, result.map(|()| seen))
     })
     .await?;
@@ -170,7 +170,10 @@ mod tests {
         let taken = [held(22, Protocol::Tcp), held(53, Protocol::Udp)];
         assert_eq!(without_taken_ports(&wanted, &taken).routes, [route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
         assert_eq!(without_taken_ports(&wanted, &[]), wanted);
-        assert_eq!(port_conflict_message(&taken[..1]).as_deref(), Some("port 22 is not published here, because sshd is using it"));
+        assert_eq!(
+            port_conflict_message(&taken[..1]).as_deref(),
+            Some("port 22 is not published here, because sshd is using it")
+        );
         assert_eq!(port_conflict_message(&[]), None);
 
         assignment.routes = Arc::new(vec![Route { count: 45_536, ..route(20_000, Protocol::Udp) }]);

@@ -37,7 +37,9 @@ impl Hold {
             }
             drop(state);
             if base::env::timer().saturating_duration_since(began) > ACQUIRE_TIMEOUT {
-                return Err(Error::conflict(format!("instance {id} is being stopped or read by another operation: try again later")));
+                return Err(Error::conflict(format!(
+                    "instance {id} is being stopped or read by another operation: try again later"
+                )));
             }
             sleep(POLL_INTERVAL);
         }

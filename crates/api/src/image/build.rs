@@ -192,7 +192,10 @@ mod tests {
     #[test]
     fn an_invalid_first_member_is_rejected() {
         let mut block = [0u8; BLOCK];
-        assert_eq!(member_size(&block).unwrap_err().message, "the upload is not a build request: its first member is not build.json");
+        assert_eq!(
+            member_size(&block).unwrap_err().message,
+            "the upload is not a build request: its first member is not build.json"
+        );
         block[..10].copy_from_slice(REQUEST_MEMBER.as_bytes());
         assert_eq!(member_size(&block).unwrap_err().message, "the upload is not a build request: its first member has no size");
     }

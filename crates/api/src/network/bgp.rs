@@ -37,7 +37,7 @@ impl Default for Bgp {
 
 impl Bgp {
     /// Returns all validation errors, one message each.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn validate(&self) -> Vec<String> {
         let numbers = std::iter::once(self.number).chain(self.routers.iter().map(|router| router.number));
         let reserved = numbers.filter(|number| RESERVED.contains(number));
         reserved.map(|number| format!("no autonomous system has the number {number}: use 64512 to 65534 for your own")).collect()
@@ -87,8 +87,8 @@ mod tests {
 
     #[test]
     fn reserved_as_numbers_are_rejected() {
-        assert_eq!(Bgp::default().complaints(), Vec::<String>::new());
+        assert_eq!(Bgp::default().validate(), Vec::<String>::new());
         let router = Router { address: [10, 0, 0, 1].into(), number: 0 };
-        assert_eq!(Bgp { number: 65_535, routers: vec![router], ..Bgp::default() }.complaints().len(), 2);
+        assert_eq!(Bgp { number: 65_535, routers: vec![router], ..Bgp::default() }.validate().len(), 2);
     }
 }

@@ -135,7 +135,7 @@ impl Lb {
     }
 
     /// Returns the host name with its certificate settings.
-    pub fn front(&self) -> Frontend<'_> {
+    pub fn frontend(&self) -> Frontend<'_> {
         Frontend { host: self.url.as_deref(), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 
@@ -218,7 +218,7 @@ fn first_duplicate<T: Ord + Copy>(mut all: impl Iterator<Item = T>) -> Option<T>
 
 impl Resource for Lb {
     fn validate(&self) -> Vec<String> {
-        let mut out: Vec<String> = self.unsupported_settings().map(str::to_owned).chain(self.front().validate()).collect();
+        let mut out: Vec<String> = self.unsupported_settings().map(str::to_owned).chain(self.frontend().validate()).collect();
         let (engine, modes) = (self.engine.as_str(), self.engine.modes());
         if !modes.contains(&self.mode()) {
             out.push(format!("{engine} has no mode {:?}: use one of {}", self.mode(), modes.join(", ")));

@@ -203,10 +203,10 @@ resources!(define);
 
 impl Spec {
     /// Returns the host names that a load balancer or web server serves, with their TLS settings.
-    pub fn fronts(&self) -> Vec<frontend::https::Frontend<'_>> {
+    pub fn frontends(&self) -> Vec<frontend::https::Frontend<'_>> {
         match self {
-            Self::Lb(lb) => vec![lb.front()],
-            Self::Webserver(webserver) => webserver.sites.iter().map(|(host, site)| site.front(host)).collect(),
+            Self::Lb(lb) => vec![lb.frontend()],
+            Self::Webserver(webserver) => webserver.sites.iter().map(|(host, site)| site.frontend(host)).collect(),
             _ => Vec::new(),
         }
     }

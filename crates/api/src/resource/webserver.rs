@@ -117,7 +117,7 @@ impl Resource for Webserver {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
         for (host, site) in &self.sites {
-            out.extend(site.front(host).validate());
+            out.extend(site.frontend(host).validate());
             out.extend(site.validate().map(|why| format!("{host}: {why}")));
             out.extend(site.validate_http(host));
         }
@@ -144,7 +144,7 @@ impl Resource for Webserver {
 
 impl Site {
     /// Returns the host name with the site's certificate settings.
-    pub fn front<'a>(&'a self, host: &'a str) -> Frontend<'a> {
+    pub fn frontend<'a>(&'a self, host: &'a str) -> Frontend<'a> {
         Frontend { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 

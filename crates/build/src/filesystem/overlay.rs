@@ -1,6 +1,6 @@
 //! Mounts image layers as an overlay file system, either in a private mount namespace or in a build's own directory.
 
-use crate::error::{Error, Result, cannot};
+use crate::error::{Error, Result, io_context};
 use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
@@ -50,7 +50,7 @@ fn run_on_thread<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> 
 /// `scratch` must be an empty directory. It receives a short symbolic link to each layer, and the thread's working directory is
 /// changed, so that the mount options stay short with many layers.
 pub fn mount_overlay(layers: &[PathBuf], writable: Option<&Writable<'_>>, target: &Path, scratch: &Path) -> Result<()> {
-    let failed = |path: &Path| Error::io(cannot("make", path));
+    let failed = |path: &Path| Error::io(io_context("make", path));
     // A read-only overlay needs at least two layers. Adding two empty ones at the bottom does not change the content.
     let empty = [scratch.join("empty"), scratch.join("nothing")];
     for directory in &empty {
@@ -64,7 +64,7 @@ pub fn mount_overlay(layers: &[PathBuf], writable: Option<&Writable<'_>>, target
     }
     names.reverse();
     let lower = names.join(":");
-    nix::unistd::chdir(scratch).map_err(Error::errno(cannot("enter", scratch)))?;
+    nix::unistd::chdir(scratch).map_err(Error::errno(io_context("enter", scratch)))?;
     // The upper directory becomes an image layer, so it must be self-contained: disable redirects and metadata-only copies.
     let options = match writable {
         Some(Writable { upper, work }) => {
@@ -74,6 +74,6 @@ pub fn mount_overlay(layers: &[PathBuf], writable: Option<&Writable<'_>>, target
     };
     let mounted = mount(Some("overlay"), target, Some("overlay"), MsFlags::MS_NODEV | MsFlags::MS_NOSUID, Some(options.as_str()));
     let back = nix::unistd::chdir("/");
-    mounted.map_err(Error::errno(cannot("mount layers on", target)))?;
+    mounted.map_err(Error::errno(io_context("mount layers on", target)))?;
     back.map_err(Error::errno("enter /"))
 }

@@ -1,6 +1,6 @@
 //! Inspects and changes a stage's root file system. Paths cannot escape the root (`base::rooted_dir`).
 
-use crate::error::{Error, Result, cannot};
+use crate::error::{Error, Result, io_context};
 pub use base::rooted_dir::relative;
 use nix::{
     errno::Errno,
@@ -41,7 +41,7 @@ pub struct Root(base::rooted_dir::Root);
 impl Root {
     /// Opens the directory at `path` as a root.
     pub fn open(path: &Path) -> Result<Self> {
-        base::rooted_dir::Root::open(path).map(Self).map_err(Error::errno(cannot("open", path)))
+        base::rooted_dir::Root::open(path).map(Self).map_err(Error::errno(io_context("open", path)))
     }
 
     /// Opens a path inside the root. Symbolic links are resolved inside the root too.
@@ -57,9 +57,9 @@ impl Root {
     /// Returns the status of the file that a path resolves to, or `None` if it does not exist.
     pub fn stat(&self, path: &Path) -> Result<Option<FileStat>> {
         match self.open_in(path, OFlag::O_PATH) {
-            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(cannot("look at", path))),
+            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(io_context("look at", path))),
             Err(Errno::ENOENT | Errno::ENOTDIR) => Ok(None),
-            Err(error) => Err(Error::errno(cannot("look at", path))(error)),
+            Err(error) => Err(Error::errno(io_context("look at", path))(error)),
         }
     }
 
@@ -107,7 +107,7 @@ impl Root {
         let name = path.file_name().ok_or_else(|| Error::Invalid("the root itself cannot be replaced".to_owned()))?;
         let parent = path.parent().unwrap_or(Path::new(""));
         let opened = self.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY);
-        Ok((opened.map_err(Error::errno(cannot("open", parent)))?, name))
+        Ok((opened.map_err(Error::errno(io_context("open", parent)))?, name))
     }
 
     /// Creates a directory and its missing parents, and opens it. New directories get `owner`.
@@ -118,18 +118,18 @@ impl Root {
             match self.directory(&next) {
                 Ok(_) => {}
                 Err(Errno::ENOENT) => {
-                    let parent = self.directory(&so_far).map_err(Error::errno(cannot("open", &so_far)))?;
+                    let parent = self.directory(&so_far).map_err(Error::errno(io_context("open", &so_far)))?;
                     create_directory(parent.as_fd(), part, owner).map_err(|error| match error {
                         Errno::EEXIST => Error::Invalid(format!("/{} is a link that leads nowhere", next.display())),
-                        error => Error::errno(cannot("make", &next))(error),
+                        error => Error::errno(io_context("make", &next))(error),
                     })?;
                 }
                 Err(Errno::ENOTDIR) => return Err(Error::Invalid(format!("/{} is not a directory", next.display()))),
-                Err(error) => return Err(Error::errno(cannot("open", &next))(error)),
+                Err(error) => return Err(Error::errno(io_context("open", &next))(error)),
             }
             so_far = next;
         }
-        self.directory(path).map_err(Error::errno(cannot("open", path)))
+        self.directory(path).map_err(Error::errno(io_context("open", path)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Working directories of builds. Each build has one, which is unmounted and removed when the build ends.
 
-use crate::error::{Error, Result, cannot};
+use crate::error::{Error, Result, io_context};
 use nix::mount::{MntFlags, umount2};
 use std::{
     fs::{self, DirBuilder},
@@ -28,13 +28,13 @@ impl WorkRoot {
         // Reuse the directory if it is empty, because creating a new one may fail on a full disk.
         if fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
             let gone = state.join(format!("{TRASH_PREFIX}{}", base::env::seed()));
-            fs::rename(&directory, &gone).map_err(Error::io(cannot("rename", &directory)))?;
+            fs::rename(&directory, &gone).map_err(Error::io(io_context("rename", &directory)))?;
             create_private_dir(&directory)
                 .or_else(|_| unmount_and_remove(&gone).and_then(|()| create_private_dir(&directory)))?;
         } else {
             create_private_dir(&directory)?;
         }
-        let entries = fs::read_dir(state).map_err(Error::io(cannot("list", state)))?.flatten();
+        let entries = fs::read_dir(state).map_err(Error::io(io_context("list", state)))?.flatten();
         let gone: Vec<PathBuf> = entries
             .filter(|entry| entry.file_name().to_string_lossy().starts_with(TRASH_PREFIX))
             .map(|entry| entry.path())
@@ -94,21 +94,21 @@ fn warn_on_error(cleared: Result<()>) {
 
 /// Creates a directory, and its parents, that only root may enter.
 pub fn create_private_dir(path: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(cannot("make", path)))
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(io_context("make", path)))
 }
 
 /// Unmounts everything inside a directory, then removes the directory.
 pub fn unmount_and_remove(directory: &Path) -> Result<()> {
     unmount(directory)?;
     match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::io(cannot("remove", directory))(error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::io(io_context("remove", directory))(error)),
         _ => Ok(()),
     }
 }
 
 fn unmount(directory: &Path) -> Result<()> {
     let mut points = mounts_below(directory).into_iter();
-    points.try_for_each(|point| umount2(&point, MntFlags::MNT_DETACH).map_err(Error::errno(cannot("unmount", &point))))
+    points.try_for_each(|point| umount2(&point, MntFlags::MNT_DETACH).map_err(Error::errno(io_context("unmount", &point))))
 }
 
 /// Returns the mount points at or below `directory` in this thread's mount namespace, most recently mounted first.

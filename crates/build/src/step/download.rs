@@ -1,7 +1,7 @@
 //! Downloads the URLs of an `ADD` step. In a sandbox, the download thread enters the network namespace of `RUN` commands.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::{overlay, work_dir::WorkDir},
     session::BuildSession,
 };
@@ -50,7 +50,7 @@ pub fn download_all(session: &BuildSession<'_>, added: &AddEffect, work: &WorkDi
 
 fn download_one(session: &BuildSession<'_>, url: &Url, work: &WorkDir) -> Result<Download> {
     if let Some(network) = &session.builder.options.network {
-        let file = File::open(network).map_err(Error::io(cannot("open", network)))?;
+        let file = File::open(network).map_err(Error::io(io_context("open", network)))?;
         setns(file, CloneFlags::CLONE_NEWNET).map_err(Error::errno("enter the machine's network"))?;
     }
     let path = work.create_subdir()?.join(&url.name);
@@ -73,7 +73,7 @@ async fn download(session: &BuildSession<'_>, url: &Url, path: &std::path::Path)
     let mut answer = client.get(&url.url).send().await.and_then(reqwest::Response::error_for_status).map_err(broken)?;
     let modified = answer.headers().get(reqwest::header::LAST_MODIFIED).and_then(|value| value.to_str().ok());
     let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(text).ok()).map(|time| time.timestamp());
-    let failed = || Error::io(cannot("write", path));
+    let failed = || Error::io(io_context("write", path));
     let mut file = BufWriter::new(File::create_new(path).map_err(failed())?);
     let (mut hash, mut length) = (Sha256::new(), 0u64);
     while let Some(piece) = answer.chunk().await.map_err(broken)? {

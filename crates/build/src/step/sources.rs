@@ -1,7 +1,7 @@
 //! Expands the source paths and patterns of `COPY` and `ADD` to files.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::{
         root::{Root, is_directory, relative, stat_at},
         tree::sorted_names,
@@ -78,14 +78,14 @@ fn selected(source: &Source, path: PathBuf) -> Selected {
 /// Returns the entries below `directory` that match the source's pattern, searching up to `depth` levels.
 fn find_matches(root: &Root, directory: &Path, source: &Source, depth: usize) -> Result<Vec<Selected>> {
     let mut all = Vec::new();
-    let opened = root.directory(directory).map_err(Error::errno(cannot("open", directory)))?;
+    let opened = root.directory(directory).map_err(Error::errno(io_context("open", directory)))?;
     for name in sorted_names(opened.as_fd(), directory)? {
         let path = directory.join(&name);
         if source.matches(&path.to_string_lossy()) {
             all.push(selected(source, path));
             continue;
         }
-        let stat = stat_at(opened.as_fd(), &name).map_err(Error::errno(cannot("look at", &path)))?;
+        let stat = stat_at(opened.as_fd(), &name).map_err(Error::errno(io_context("look at", &path)))?;
         if depth > 1 && stat.is_some_and(|stat| is_directory(&stat)) {
             all.extend(find_matches(root, &path, source, depth - 1)?);
         }

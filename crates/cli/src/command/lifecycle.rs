@@ -94,7 +94,8 @@ impl Action {
     fn evaluate(self, before: &ContainerView, view: &ContainerView) -> WaitState {
         match self.expected_state_status(before, view) {
             WaitState::Pending { .. } if matches!(view.phase, Some(Phase::Running | Phase::Frozen | Phase::Exited)) => {
-                let error = format!("container {} is {}: it received another command, or exited, in the meantime", view.name, view.state);
+                let error =
+                    format!("container {} is {}: it received another command, or exited, in the meantime", view.name, view.state);
                 WaitState::Unreachable(Error::conflict(error).hint("see: roost events"))
             }
             standing => standing,

@@ -64,7 +64,9 @@ pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
 
 async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
     let at_terminal = terminal::is_interactive();
-    let missing = || Error::usage("a user name and a password are required").hint("as in: roost login registry.example -u me --password-stdin");
+    let missing = || {
+        Error::usage("a user name and a password are required").hint("as in: roost login registry.example -u me --password-stdin")
+    };
     let user = match &args.username {
         Some(user) => user.clone(),
         None if at_terminal => prompt(&format!("User at {registry}: "), false).await?,

@@ -151,8 +151,12 @@ fn commands_in_messages_are_valid() {
     let sources =
         crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| find_files(&path, "rs"));
     // These two test files contain commands that are invalid on purpose.
-    let texts =
-        sources.filter(|path| !path.ends_with("cli/src/consistency/suggested_commands.rs") && !path.ends_with("cli/src/consistency/released_commands.rs")).flat_map(|path| {
+    let texts = sources
+        .filter(|path| {
+            !path.ends_with("cli/src/consistency/suggested_commands.rs")
+                && !path.ends_with("cli/src/consistency/released_commands.rs")
+        })
+        .flat_map(|path| {
             let (text, mut found) = (fs::read_to_string(&path).unwrap(), Vec::new());
             collect_literals(text.parse().unwrap(), &mut found);
             found.into_iter().map(move |text| (path.display().to_string(), text))

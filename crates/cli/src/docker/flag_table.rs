@@ -138,5 +138,8 @@ fn the_page_matches_the_command_line() {
     }
     assert!(missing.is_empty(), "{does} of {count} flags are supported, missing:\n{}", missing.join("\n"));
     assert!(does * 10 >= count * 9, "only {does} of {count} flags are supported");
-    assert!(fs::read_to_string(&file).unwrap_or_default() == text, "docs/docker.md is out of date: run this test with ROOST_WRITE_DOCS=1");
+    assert!(
+        fs::read_to_string(&file).unwrap_or_default() == text,
+        "docs/docker.md is out of date: run this test with ROOST_WRITE_DOCS=1"
+    );
 }

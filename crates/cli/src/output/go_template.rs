@@ -105,9 +105,8 @@ fn json_line<T: Serialize>(object: &T) -> Result<String> {
 
 fn template_error(error: &TemplateError) -> Error {
     match error {
-        TemplateError::MissingKey { key } => {
-            Error::usage(format!("the template asks for {key}, which is not there")).hint("list the available fields with: --format json")
-        }
+        TemplateError::MissingKey { key } => Error::usage(format!("the template asks for {key}, which is not there"))
+            .hint("list the available fields with: --format json"),
         error => Error::usage(format!("the template cannot be used: {error}")).hint("write it as in '{{.Name}}'"),
     }
 }

@@ -54,7 +54,7 @@ pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
     let mut views = resource::fetch_all(client, &[Kind::Webserver, Kind::Lb]).await?;
-    views.retain(|view| view.record.spec.fronts().iter().any(|front| front.matches_host(&host)));
+    views.retain(|view| view.record.spec.frontends().iter().any(|front| front.matches_host(&host)));
     let first = views.first().ok_or_else(|| Error::not_found(format!("no web server or load balancer has the site {host}")))?;
     let found = tokio::net::lookup_host((host.as_str(), port)).await.ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
     let meant = views.iter().find(|view| found.is_some_and(|at| addresses(view, &servers).contains(&at.ip())));

@@ -247,7 +247,10 @@ impl MountArg {
                 "tmpfs-mode" => memory.push(format!("mode={value}")),
                 "bind-propagation" | "consistency" | "relabel" | "volume-driver" | "bind-nonrecursive" => {}
                 _ => {
-                    return Err(not_a_mount(text, &format!("{key} is not a mount option: use type, source, target and readonly")));
+                    return Err(not_a_mount(
+                        text,
+                        &format!("{key} is not a mount option: use type, source, target and readonly"),
+                    ));
                 }
             }
         }

@@ -44,11 +44,11 @@ pub struct HealthArgs {
 impl HealthArgs {
     /// Returns the health check that the flags define, if any.
     pub fn check(&self) -> Result<Option<HealthCheck>> {
-        Ok(self.probe()?.map(|probe| self.pace().apply_to(HealthCheck::new(probe))))
+        Ok(self.probe()?.map(|probe| self.timing().apply_to(HealthCheck::new(probe))))
     }
 
     /// Returns the timing flags. They apply to the check from the flags or, without one, to the image's check.
-    pub const fn pace(&self) -> CheckTiming {
+    pub const fn timing(&self) -> CheckTiming {
         CheckTiming {
             interval: self.health_interval,
             timeout: self.health_timeout,

@@ -142,7 +142,7 @@ impl TemplateArgs {
             on_change: self.given.on_change.clone().map(|OnChangeArg(what)| what).unwrap_or_default(),
             limits: self.limits.limits(),
             health: self.health.check()?,
-            image_pace: self.health.pace(),
+            image_pace: self.health.timing(),
             restart,
             restarts_max,
             user_namespace: self.rights.user_namespace(),
@@ -170,7 +170,7 @@ impl TemplateArgs {
             after: self.after.iter().map(|start_order::AfterArg(after)| after.clone()).collect(),
             network,
             attachments,
-            naming: self.naming.naming(),
+            naming: self.naming.dns_options(),
             shared: self.naming.shared(),
             ..PodTemplate::new(container)
         })

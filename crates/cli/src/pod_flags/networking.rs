@@ -121,7 +121,7 @@ impl NetworkingArgs {
     }
 
     /// Returns the host name, aliases and DNS settings.
-    pub fn naming(&self) -> DnsOptions {
+    pub fn dns_options(&self) -> DnsOptions {
         let hostname = self.hostname.clone();
         DnsOptions {
             hostname: hostname

@@ -130,7 +130,9 @@ impl FromStr for OnChangeArg {
             (None, _) if text == "restart" => Ok(Self(OnChange::Restart)),
             (Some(("signal", name)), _) if base::signals::number(name).is_some() => Ok(Self(OnChange::Signal(name.to_owned()))),
             (_, Some(words)) => Ok(Self(OnChange::Exec(words))),
-            _ => Err(Error::usage(format!("{text:?} is not an action for --on-change: use signal:HUP, exec:nginx -s reload, or restart"))),
+            _ => Err(Error::usage(format!(
+                "{text:?} is not an action for --on-change: use signal:HUP, exec:nginx -s reload, or restart"
+            ))),
         }
     }
 }

@@ -99,8 +99,9 @@ impl FromStr for DetachKeys {
     type Err = Error;
     /// Parses a comma-separated key sequence, such as `ctrl-p,ctrl-q`, `ctrl-\\` or `a,b`.
     fn from_str(text: &str) -> Result<Self> {
-        let wrong =
-            || Error::usage(format!("{text:?} is not a valid detach sequence: write letters or ctrl-letters, as in ctrl-p,ctrl-q"));
+        let wrong = || {
+            Error::usage(format!("{text:?} is not a valid detach sequence: write letters or ctrl-letters, as in ctrl-p,ctrl-q"))
+        };
         let mut all = Self { keys: [0; MAX_DETACH_KEYS], length: 0 };
         for key in text.split(',') {
             let byte = match (key.strip_prefix("ctrl-").map(str::as_bytes), key.as_bytes()) {

@@ -19,9 +19,7 @@ pub fn create(state: &ClusterState, mut spec: ContainerSpec, now: Timestamp) -> 
     validate::check(validate::pod(&template))?;
     validate::check(spec.offers.validate().collect())?;
     if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
-        return Err(Error::usage(
-            "a container that always restarts is never removed: leave out --rm or --restart always",
-        ));
+        return Err(Error::usage("a container that always restarts is never removed: leave out --rm or --restart always"));
     }
     check_name_available(state, &spec.name)?;
     check_aliases(state, &spec.name, &spec.template)?;

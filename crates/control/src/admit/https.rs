@@ -134,7 +134,7 @@ fn sorted_chain(tls: &Tls, known: Option<&Tls>, open: Decrypt<'_>) -> Result<Arc
 /// Rejects an expired certificate that would replace a valid one. The user has picked the wrong file, and it would take the site
 /// down.
 pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
-    for front in spec.fronts() {
+    for front in spec.frontends() {
         let (Some(new), Some(old)) = (front.tls, stored_certificate(before, front.host.unwrap_or_default())) else { continue };
         if new.certificate != old.certificate
             && let Some(expired) = site::expiry(&new.certificate).filter(|expires| *expires < now)
@@ -167,7 +167,7 @@ fn activate_staged_pair(lb: &mut Lb, open: Decrypt<'_>) -> Result<()> {
 /// Returns one warning for each reason why clients may reject the certificates that a request changes. The secrets in `requested`
 /// must already be encrypted.
 pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now: Timestamp) -> Vec<String> {
-    if requested.fronts().is_empty() {
+    if requested.frontends().is_empty() {
         return Vec::new();
     }
     let mut spec = before.map_or_else(|| requested.clone(), |before| requested.clone().inherit_secrets(before));
@@ -176,8 +176,9 @@ pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now:
         let next = lb.next_certificate.clone();
         staged = activate_staged_pair(lb, open).ok().and(next).filter(|_| lb.next_certificate.is_none());
     }
-    let known: BTreeMap<_, _> = before.iter().flat_map(|before| before.fronts()).map(|front| (front.host, front.tls)).collect();
-    let changed = spec.fronts().into_iter().filter(|front| front.acme.is_none() && known.get(&front.host) != Some(&front.tls));
+    let known: BTreeMap<_, _> =
+        before.iter().flat_map(|before| before.frontends()).map(|front| (front.host, front.tls)).collect();
+    let changed = spec.frontends().into_iter().filter(|front| front.acme.is_none() && known.get(&front.host) != Some(&front.tls));
     let warned = changed.filter_map(|front| {
         let tls = front.tls?;
         let chain = site::chain_for(&tls.certificate, &open(&tls.key).ok()?).ok()?;

@@ -11,10 +11,11 @@ use api::{
 pub fn check_no_rendered_files(template: &PodTemplate) -> Result<()> {
     let mut files = template.containers.iter().flat_map(|container| &container.files);
     match files.find(|file| matches!(file.from, Source::Rendered(_))) {
-        Some(file) => {
-            Err(Error::conflict(format!("the text of {} is generated for a managed service, and cannot be used elsewhere", file.path))
-                .hint("give the file a text, a config or a secret"))
-        }
+        Some(file) => Err(Error::conflict(format!(
+            "the text of {} is generated for a managed service, and cannot be used elsewhere",
+            file.path
+        ))
+        .hint("give the file a text, a config or a secret")),
         None => Ok(()),
     }
 }

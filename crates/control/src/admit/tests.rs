@@ -345,7 +345,10 @@ fn port_changes_create_no_revision_and_survive_a_rollback() {
     let back = job::upgrade(&state, &open, &UpgradeRequest { rollback: Some(0), ..Default::default() }, NOW).unwrap();
     assert_eq!(back.template.publish, [port(8080, 80)]);
     assert_eq!(change(&open, port(8080, 0), true).unwrap(), spec, "closed again, nothing is left of it");
-    assert_eq!(expect_error(change(&spec, port(8080, 80), true)), (Kind::NotFound, "port 8080 is not published for web".to_owned()));
+    assert_eq!(
+        expect_error(change(&spec, port(8080, 80), true)),
+        (Kind::NotFound, "port 8080 is not published for web".to_owned())
+    );
     assert_eq!(expect_error(change(&spec, port(7443, 80), false)).0, Kind::Conflict);
     assert!(change(&open, port(8080, 81), false).is_err(), "a host port has only one target");
 }

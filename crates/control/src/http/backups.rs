@@ -26,18 +26,22 @@ use wire::server::{ApiError, Body};
 
 /// The OpenAPI operations of these routes.
 pub const OPERATIONS: &[Operation] = &[
-    get(STATUS, "backup_status", "Show each backup's current activity and latest outcomes").answers::<Vec<BackupView>>(),
-    get("/v1/backups/{name}/points", "list_restore_points", "Read a backup's restore points").answers::<Vec<Point>>(),
-    post("/v1/backups/{name}/run", "run_backup", "Start a backup run").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/backups/{name}/prove", "prove_backup", "Start a test restore of the newest restore point").query::<DryRun>().answers::<ChangeSummary>(),
-    post("/v1/backups/{name}/cancel", "cancel_backup", "Cancel a backup's running operation").query::<DryRun>().answers::<ChangeSummary>(),
+    get(STATUS, "backup_status", "Show each backup's current activity and latest outcomes").json_response::<Vec<BackupView>>(),
+    get("/v1/backups/{name}/points", "list_restore_points", "Read a backup's restore points").json_response::<Vec<Point>>(),
+    post("/v1/backups/{name}/run", "run_backup", "Start a backup run").query::<DryRun>().json_response::<ChangeSummary>(),
+    post("/v1/backups/{name}/prove", "prove_backup", "Start a test restore of the newest restore point")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
+    post("/v1/backups/{name}/cancel", "cancel_backup", "Cancel a backup's running operation")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
     post("/v1/backups/{name}/release", "release_backup", "Let a backup's held restore points expire")
         .query::<DryRun>()
-        .answers::<ChangeSummary>(),
+        .json_response::<ChangeSummary>(),
     post("/v1/backups/{name}/restore", "restore_backup", "Start a restore")
         .query::<DryRun>()
-        .takes::<BackupRestore>()
-        .answers::<ChangeSummary>(),
+        .request_body::<BackupRestore>()
+        .json_response::<ChangeSummary>(),
 ];
 
 pub fn routes() -> Router<Control> {

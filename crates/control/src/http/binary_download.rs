@@ -64,7 +64,7 @@ async fn binary(
     if matches!(who, Principal::Anonymous) {
         let secret = headers.get(SECRET_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
         // Only check the join token. The write that consumes it is not committed, because the server still has to join with it.
-        tokens::spend(&control.cache.current(), secret)?;
+        tokens::redeem_token(&control.cache.current(), secret)?;
     }
     let file = tokio::fs::File::open(OWN_BINARY).await.map_err(unreadable)?;
     let size = file.metadata().await.map_err(unreadable)?.len().to_string();

@@ -59,7 +59,7 @@ pub async fn certificates(State(control): State<Control>) -> Json<Vec<Certificat
             error: renews.and(issued).and_then(|issued| issued.error.clone()),
         }
     };
-    let fronts = state.records.all().flat_map(|record| record.spec.fronts().into_iter().map(move |front| (record, front)));
+    let fronts = state.records.all().flat_map(|record| record.spec.frontends().into_iter().map(move |front| (record, front)));
     Json(
         fronts
             .filter(|(_, front)| front.tls.is_some() || front.acme.is_some())

@@ -43,12 +43,12 @@ macro_rules! describe {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
         /// The OpenAPI operations for every kind of resource.
         pub const OPERATIONS: &[Operation] = &[$(
-            get(concat!("/v1/", $many), concat!("list_", $many), concat!("List ", $many)).listed::<RecordView>(),
-            get(concat!("/v1/", $many, "/{name}"), concat!("show_", stringify!($word)), concat!("Show a ", stringify!($word))).watched::<RecordView>(),
+            get(concat!("/v1/", $many), concat!("list_", $many), concat!("List ", $many)).list_response::<RecordView>(),
+            get(concat!("/v1/", $many, "/{name}"), concat!("show_", stringify!($word)), concat!("Show a ", stringify!($word))).watch_response::<RecordView>(),
             put(concat!("/v1/", $many, "/{name}"), concat!("put_", stringify!($word)), concat!("Create or update a ", stringify!($word), ": ", $about))
-                .query::<PutResourceQuery>().takes::<api::resource::$noun>().answers::<ChangeSummary>(),
+                .query::<PutResourceQuery>().request_body::<api::resource::$noun>().json_response::<ChangeSummary>(),
             delete(concat!("/v1/", $many, "/{name}"), concat!("delete_", stringify!($word)), concat!("Delete a ", stringify!($word)))
-                .query::<DeleteResourceQuery>().answers::<ChangeSummary>(),
+                .query::<DeleteResourceQuery>().json_response::<ChangeSummary>(),
         )*];
 
         /// The path parameters of the resource routes.

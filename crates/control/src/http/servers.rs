@@ -256,7 +256,7 @@ async fn join(
     peer: Option<Extension<ConnectInfo<SocketAddr>>>,
     Body(request): Body<JoinRequest>,
 ) -> JsonResult<JoinResponse> {
-    tokens::spend(&control.cache.current(), &request.secret)?;
+    tokens::redeem_token(&control.cache.current(), &request.secret)?;
     let peer = peer.map(|Extension(ConnectInfo(peer))| peer.ip().to_canonical());
     let address = request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
     let subject = Subject::Server(request.name.clone());
@@ -264,7 +264,7 @@ async fn join(
     let certificate = control.authority.sign(&request.csr, &subject, valid, &[address])?;
     let key_fingerprint = wire::identity::fingerprint(&certificate)?;
     let changed = change(&control, false, |cached| {
-        let (token, spend) = tokens::spend(cached, &request.secret)?;
+        let (token, spend) = tokens::redeem_token(cached, &request.secret)?;
         let server = admit_server(cached, &request, address, &key_fingerprint)?;
         let mut decision = Decision::with_summary(format!("server {} joined", server.name))
             .put(cached, store_key::for_name(store_key::SERVERS, &server.name), &server)?

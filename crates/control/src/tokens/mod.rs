@@ -91,7 +91,7 @@ pub fn find(cached: &CachedState, id: &str) -> Result<String> {
 }
 
 /// Returns a join token's store key and the write that consumes one of its uses. Rejects an unknown, used or expired token.
-pub fn spend(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
+pub fn redeem_token(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
     let refused = |why: &str| Error::not_allowed(format!("the join token is {why}")).hint("make a new one: roost token create");
     let key = format!("{}{}", store_key::TOKENS, hash(secret));
     let stored = cached.tokens.get(&key).ok_or_else(|| refused("not known here, or was used already"))?;

@@ -66,6 +66,9 @@ mod tests {
         assert_eq!(missing.load(Ordering::Relaxed), 2);
         disk.1 = 1000;
         write_line(&mut disk, b"five\n", &missing);
-        assert_eq!(String::from_utf8(disk.0).unwrap(), "one\ntwo\n\n2 lines are missing here: the log could not be written\nfive\n");
+        assert_eq!(
+            String::from_utf8(disk.0).unwrap(),
+            "one\ntwo\n\n2 lines are missing here: the log could not be written\nfive\n"
+        );
     }
 }

@@ -216,7 +216,7 @@ impl Content for FakeImages {
         })
     }
 
-    fn held(&self) -> Vec<String> {
+    fn held_digests(&self) -> Vec<String> {
         lock(&self.held).keys().cloned().collect()
     }
 

@@ -147,11 +147,11 @@ impl FakePorts {
 
 impl Ports for FakePorts {
     fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
-        let held = self.held().into_iter();
+        let held = self.bound_ports().into_iter();
         held.filter(|held| wanted.contains(&(held.port, held.protocol))).collect()
     }
 
-    fn held(&self) -> Vec<HeldPort> {
+    fn bound_ports(&self) -> Vec<HeldPort> {
         lock(&self.0).clone()
     }
 

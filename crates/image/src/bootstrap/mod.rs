@@ -237,8 +237,11 @@ impl Mmdebstrap {
         }
         let errors: Vec<&str> =
             last.iter().map(String::as_str).filter(|l| l.starts_with("E: ") || l.starts_with("Err:")).collect();
-        let why =
-            if errors.is_empty() { last.back().map_or("it printed no error", String::as_str).to_owned() } else { errors.join("; ") };
+        let why = if errors.is_empty() {
+            last.back().map_or("it printed no error", String::as_str).to_owned()
+        } else {
+            errors.join("; ")
+        };
         Err(Error::Remote(format!("mmdebstrap could not make {what} ({status}): {why}")))
     }
 }

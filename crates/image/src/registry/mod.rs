@@ -210,7 +210,8 @@ impl<'a> Registry<'a> {
     /// Returns the reply if its status is a success, or else converts it to a failure.
     fn require_success(&self, reply: Reply) -> Attempt<Reply> {
         let (registry, image) = (self.reference.registry(), self.image());
-        let denied = format!("registry {registry} denies access to {image}: it does not exist there, or needs a login (roost login)");
+        let denied =
+            format!("registry {registry} denies access to {image}: it does not exist there, or needs a login (roost login)");
         match reply.status() {
             status if status.is_success() => Ok(reply),
             StatusCode::UNAUTHORIZED => Err(Error::request(denied).into()),

@@ -97,7 +97,7 @@ impl Layout {
     }
 
     /// Returns the path of the marker file of a manifest that is stored verbatim.
-    pub fn held(&self, manifest: &Digest) -> PathBuf {
+    pub fn verbatim_marker(&self, manifest: &Digest) -> PathBuf {
         self.dir.join("held").join(format!("{}.json", manifest.hex()))
     }
 

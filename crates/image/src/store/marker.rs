@@ -133,7 +133,7 @@ impl HeldMarker {
 
     /// Writes the marker atomically.
     pub fn write(&self, layout: &Layout, staging: &Staging) -> Result<()> {
-        let path = layout.held(&self.digest);
+        let path = layout.verbatim_marker(&self.digest);
         fs::rename(staging.write_synced(&manifest::write(self)?)?, &path).map_err(io_error("write", &path))
     }
 

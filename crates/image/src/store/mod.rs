@@ -304,7 +304,7 @@ impl ContentStore {
         }
         let gone: Vec<Digest> = state.held.keys().filter(|d| !keep.contains(d)).cloned().collect();
         for digest in gone {
-            let path = self.layout.held(&digest);
+            let path = self.layout.verbatim_marker(&digest);
             fs::remove_file(&path).map_err(io_error("remove", &path))?;
             state.held.remove(&digest);
         }

@@ -68,7 +68,7 @@ impl Content for ContentStore {
         verbatim::hold(self, manifest, media_type)
     }
 
-    fn held(&self) -> Vec<String> {
+    fn held_digests(&self) -> Vec<String> {
         self.held_digests().iter().map(Digest::to_string).collect()
     }
 

@@ -32,7 +32,9 @@ pub fn push(store: &ContentStore, request: &PushRequest, progress: Progress<'_>)
     let named: Digest = request.image.parse()?;
     let (digest, _) = export::resolve_exportable(&work, &named)?;
     if digest != named {
-        progress(ImageProgress::Working { message: "images for other platforms are not stored here: pushing only this server's".to_owned() });
+        progress(ImageProgress::Working {
+            message: "images for other platforms are not stored here: pushing only this server's".to_owned(),
+        });
     }
     progress(ImageProgress::Waiting { message: format!("asking registry {} for permission to push", to.registry()) });
     let endpoint = Endpoint::new(to, request.insecure, request.login.as_ref(), &request.connection);

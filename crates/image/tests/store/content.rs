@@ -99,12 +99,12 @@ fn a_pushed_image_is_run_from_what_was_pushed() {
     let TestStore { store, dir } = fixture;
     drop(store);
     let store = ContentStore::open(options(&dir.path().join("images"))).unwrap();
-    assert_eq!((store.held(), store.list().unwrap().len()), (vec![digest.clone()], 1));
+    assert_eq!((store.held_digests(), store.list().unwrap().len()), (vec![digest.clone()], 1));
     assert_eq!(store.discard(&sha(&manifest)).unwrap_err().code, Code::Denied);
     store.prune(std::slice::from_ref(&digest)).unwrap().discard().unwrap();
-    assert_eq!(store.held(), vec![digest.clone()]);
+    assert_eq!(store.held_digests(), vec![digest.clone()]);
     assert!(store.prune(&[]).unwrap().discard().unwrap() > 0);
-    assert!(store.held().is_empty() && store.list().unwrap().is_empty() && store.size(&digest).is_none());
+    assert!(store.held_digests().is_empty() && store.list().unwrap().is_empty() && store.size(&digest).is_none());
 }
 
 #[test]

@@ -33,7 +33,8 @@ impl Client {
         stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
-        let (head, body) = text.split_once("\r\n\r\n").ok_or_else(|| io::Error::other(format!("truncated response: {text:?}")))?;
+        let (head, body) =
+            text.split_once("\r\n\r\n").ok_or_else(|| io::Error::other(format!("truncated response: {text:?}")))?;
         if head.split(' ').nth(1) != Some("200") {
             return Err(io::Error::other(format!("unexpected response: {head:?}")));
         }

@@ -162,7 +162,10 @@ fn crash(lab: &Lab, rounds: u64, mut rng: Rng) {
 fn assert_model_holds(lab: &Lab, model: &mut Model) {
     let wanted: u64 = JOBS.iter().map(|name| model.observe(lab, name)).sum();
     let wanted = usize::try_from(wanted).unwrap();
-    eprintln!("{} changes acknowledged, all applied; {} interrupted, each either applied or not", model.acknowledged, model.interrupted);
+    eprintln!(
+        "{} changes acknowledged, all applied; {} interrupted, each either applied or not",
+        model.acknowledged, model.interrupted
+    );
     assert!(model.acknowledged > 0);
     eventually(TIMEOUT, "as many programs as instances as asked for", || {
         let all = lab.containers();

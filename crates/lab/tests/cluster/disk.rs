@@ -99,7 +99,9 @@ fn stops_the_filling_container(lab: &Lab, server: &str, script: &str) {
     let after = ["run", "-d", &format!("{server}:after"), "tiny", "--", "/bin/sleep", "600"];
     lab.command(&after).timeout(recovery_timeout()).run().assert_code(0);
     lab.ok(&["rm", "-f", "after"]);
-    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "the other containers are unaffected", || container_states(lab) == before);
+    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "the other containers are unaffected", || {
+        container_states(lab) == before
+    });
     eprintln!("{server}: as before {:?} after a container filled it", freed.elapsed());
 }
 

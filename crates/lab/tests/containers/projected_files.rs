@@ -203,12 +203,12 @@ fn wrong_input_is_one_sentence_and_changes_nothing() {
         (&["run", "-d", "--name", "c2", "--config", "none", "tiny"], 3, "no config none"),
         (&["run", "-d", "--name", "c2", "--config", "app:/a/../b", "tiny", "sleep", "1"], 2, "is not a valid file path"),
         (&["run", "-d", "--name", "c2", "--config", "app:/a", "--secret", "db:/a", "tiny", "sleep", "1"], 2, "/a"),
-        (&["run", "-d", "--name", "c2", "--config", "app:/a", "--on-change", "signal:NO", "tiny"], 2, "is not an action for --on-change"),
         (
-            &["run", "-d", "--name", "c2", "--on-change", "restart", "tiny", "sleep", "1"],
+            &["run", "-d", "--name", "c2", "--config", "app:/a", "--on-change", "signal:NO", "tiny"],
             2,
-            "none of its files can change",
+            "is not an action for --on-change",
         ),
+        (&["run", "-d", "--name", "c2", "--on-change", "restart", "tiny", "sleep", "1"], 2, "none of its files can change"),
     ] {
         let stderr = sentence(words, code);
         assert!(stderr.contains(said), "{words:?}: {stderr}");

@@ -269,7 +269,9 @@ fn the_containers_of_a_pod_start_in_order() {
     let seen = lab.job("web");
     assert_eq!((seen.healthy, lab.dig("s2", "web.internal").len()), (0, 0), "they are not in DNS yet");
     let says = |sentence: &str| instances.iter().all(|one| lab.ok(&["why", one]).stdout.contains(sentence));
-    eventually(TIMEOUT, "each reports the reason", || says("container main comes after migrate, which has not done its work yet"));
+    eventually(TIMEOUT, "each reports the reason", || {
+        says("container main comes after migrate, which has not done its work yet")
+    });
     exec_script(&lab, "db", "echo now > /www/go");
     eventually(TIMEOUT, "one waits for its neighbour", || says("container side comes after main, which is not healthy yet"));
     // Restart the agent. The new agent must start `side` once `main` is healthy.

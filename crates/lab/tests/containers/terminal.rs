@@ -271,7 +271,11 @@ fn without_a_terminal_ctrl_c_detaches_attach_and_stops_run() {
         assert!(!terminal.is_raw());
         terminal.send_keys(CTRL_C);
         let shown = terminal.wait(130);
-        assert_eq!(shown.contains("no longer watching c1") && shown.contains("which keeps running"), args[0] == "attach", "{shown}");
+        assert_eq!(
+            shown.contains("no longer watching c1") && shown.contains("which keeps running"),
+            args[0] == "attach",
+            "{shown}"
+        );
     }
     assert!(is_running(&lab, "c1"));
     // `cat` handles no signal and, as PID 1, would ignore SIGINT. It must still exit with 130.

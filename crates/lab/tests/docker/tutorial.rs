@@ -44,7 +44,7 @@ fn render_screen(output: &str) -> String {
 }
 
 /// Runs a command on a terminal, types `keys` into it, and returns the final screen.
-fn play(lab: &Lab, line: &str, keys: &[&str]) -> String {
+fn run_in_terminal(lab: &Lab, line: &str, keys: &[&str]) -> String {
     let mut terminal = shell(lab, &line.replacen("roost", "docker", 1)).on_terminal(WINDOW);
     for (number, key) in keys.iter().enumerate() {
         if *key == INTERRUPT {
@@ -75,7 +75,7 @@ fn record_page(lab: &Lab, page: &str) -> String {
         while let Some(next) = lines.next_if(|next| !next.starts_with("$ ") && !next.starts_with("```")) {
             keys.extend(Some(next).filter(|next| next.starts_with(PROMPT) || *next == INTERRUPT));
         }
-        out += &play(lab, command, &keys);
+        out += &run_in_terminal(lab, command, &keys);
     }
     out
 }

@@ -67,7 +67,10 @@ fn exactly_one_intact_container_remains_after_any_fault() {
         );
         assert_eq!(view.state, State::Done, "{view:?}");
         assert!(view.down.unwrap().0 < 60_000, "it missed SIGTERM and was killed");
-        assert!(view.interruptions == 0 || point.0 == State::Starting || view.progress.sent.0 < 6 * MEGABYTE, "the transfer restarted from the beginning");
+        assert!(
+            view.interruptions == 0 || point.0 == State::Starting || view.progress.sent.0 < 6 * MEGABYTE,
+            "the transfer restarted from the beginning"
+        );
         let [from, to] = servers;
         eventually(TIMEOUT, "the container is in DNS", || !lab.dig("s1", "db.internal").is_empty());
         assert_eq!((lab.containers().len(), server_and_state(&lab, "db")), (1, format!("{to} running")));

@@ -81,7 +81,9 @@ impl Fixture {
 
     /// Waits for a run that started after `since`, and returns the previous run and that one.
     fn wait_for_takeover(&self, since: f64) -> [WriterRun; 2] {
-        eventually_some(TIMEOUT, "the writer runs again", || self.runs().last_chunk().copied().filter(|[_, next]| next.began > since))
+        eventually_some(TIMEOUT, "the writer runs again", || {
+            self.runs().last_chunk().copied().filter(|[_, next]| next.began > since)
+        })
     }
 }
 
@@ -119,7 +121,9 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
     // keeps promising not to take over.
     let (manager, paused) = (lab.roost_process("s1", "manager").unwrap(), now());
     manager.signal(Signal::SIGSTOP);
-    eventually(TIMEOUT, "the writer continues past one lease period", || fixture.runs().last().unwrap().last > paused + fixture.lease + 1.0);
+    eventually(TIMEOUT, "the writer continues past one lease period", || {
+        fixture.runs().last().unwrap().last > paused + fixture.lease + 1.0
+    });
     let stopped: Vec<_> = lab
         .processes(&holder)
         .into_iter()

@@ -136,7 +136,9 @@ fn a_vanished_pool_never_becomes_an_empty_volume(lab: &Lab) {
     ok(lab, "stop c");
     shell_on(lab, "s2", "mv volumes/.store/q/pool.img away; umount -l volumes/.store/q/trees");
     ok(lab, "start c --detach");
-    eventually(TIMEOUT, "`why` reports the missing pool file", || lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open"));
+    eventually(TIMEOUT, "`why` reports the missing pool file", || {
+        lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open")
+    });
     fails(lab, "volume snapshot q", 1, "pool.img");
     shell_on(lab, "s2", "mv away volumes/.store/q/pool.img");
     eventually(TIMEOUT, "it runs with its data", || lab.roost(&["exec", "c", "ls", "/q"]).stdout == "a\nb\n");

@@ -73,7 +73,9 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
     for round in 1..=rounds() {
         lab.sandbox(&["kill", &home]).run().assert_code(0);
         let why = || lab.roost(&["why", "db/1"]).stdout;
-        eventually(TIMEOUT, "the instance waits for its server", || why().contains(&format!("is waiting for {home}, which has its data")));
+        eventually(TIMEOUT, "the instance waits for its server", || {
+            why().contains(&format!("is waiting for {home}, which has its data"))
+        });
         assert!(why().contains(&format!("volume data is on {home}")), "{}", why());
         assert!(lab.instances_on("db", other).is_empty(), "round {round}: the instance was started without its data");
         lab.sandbox(&["start", &home]).run().assert_code(0);

@@ -41,7 +41,11 @@ impl Bird {
         if is_known && is_there {
             return Ok(0);
         }
-        fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory).map_err(failed("create the directory for bird"))?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(&self.directory)
+            .map_err(failed("create the directory for bird"))?;
         write(&path, config).map_err(failed("write the configuration of bird"))?;
         // An unchanged configuration means that BIRD died. Restart it gracefully, so that its routes stay until the peers have
         // announced theirs again.
@@ -105,7 +109,8 @@ impl Bird {
             .args(["-c", CONFIG_FILE, "-s", SOCKET_FILE, "-P", PID_FILE])
             .args(graceful.then_some("-R"));
         if let Ok(Some(user)) = User::from_name(USER) {
-            chown(&self.directory, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(failed("create the directory for bird"))?;
+            chown(&self.directory, Some(user.uid.as_raw()), Some(user.gid.as_raw()))
+                .map_err(failed("create the directory for bird"))?;
             command.args(["-u", USER, "-g", USER]);
         }
         let ended = command.stdin(Stdio::null()).stdout(Stdio::null()).output().map_err(|source| match source.kind() {

@@ -30,7 +30,7 @@ pub struct ListenerCache(Vec<Listener>, Vec<HeldPort>);
 
 impl ListenerCache {
     /// Returns every port that is in use in the calling thread's network namespace, except those of this process.
-    pub fn held(&mut self) -> Vec<HeldPort> {
+    pub fn bound_ports(&mut self) -> Vec<HeldPort> {
         let listeners = listeners();
         if self.0 != listeners {
             self.1 = resolve_owners(&listeners);

@@ -50,12 +50,12 @@ impl driver::Ports for ServerPorts {
         let ours = own.into_iter().map(|(port, protocol)| HeldPort { port, protocol, program: OWN_PROGRAM.to_owned() });
         // A port that cannot be bound may only be the local end of an outbound connection. That is no conflict, so report only
         // listeners.
-        let theirs = if open.is_empty() { Vec::new() } else { self.held() };
+        let theirs = if open.is_empty() { Vec::new() } else { self.bound_ports() };
         ours.chain(theirs.into_iter().filter(|held| open.contains(&(held.port, held.protocol)))).collect()
     }
 
-    fn held(&self) -> Vec<HeldPort> {
-        self.listeners.lock().ignore_poison().held()
+    fn bound_ports(&self) -> Vec<HeldPort> {
+        self.listeners.lock().ignore_poison().bound_ports()
     }
 
     fn connections(&self, pid: u32) -> u32 {

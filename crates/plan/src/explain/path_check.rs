@@ -97,7 +97,7 @@ impl<'a> PathEnd<'a> {
     /// Returns the step that tests a WireGuard or BGP network's own link to the other server, by pinging that server's gateway
     /// address in the network. Returns `None` for other network types, and within one server.
     fn network_link_step(&self, state: &ClusterState, to: &PathEnd<'_>, address: Ipv4Addr) -> Option<Step> {
-        let network = resource::network::containing(state, address)?;
+        let network = resource::network::network_containing(state, address)?;
         let (from, far) = (self.server, to.server);
         let (hop, message, port) = match network.kind {
             NetworkType::Wireguard => {
@@ -140,7 +140,7 @@ impl<'a> PathEnd<'a> {
         let mut all = Vec::new();
         for (own, _) in self.addresses(state) {
             for (other, address) in to.addresses(state) {
-                all.extend(resource::network::rule::allowing(state, own, other).into_iter().map(|rule| (rule, address)));
+                all.extend(resource::network::rule::allow_rules(state, own, other).into_iter().map(|rule| (rule, address)));
             }
         }
         all
@@ -148,7 +148,7 @@ impl<'a> PathEnd<'a> {
 
     fn denying_rule(&self, state: &'a ClusterState, to: &PathEnd<'a>) -> Option<&'a Name> {
         let denies =
-            |own| to.addresses(state).into_iter().find_map(|(other, _)| resource::network::rule::denying(state, own, other));
+            |own| to.addresses(state).into_iter().find_map(|(other, _)| resource::network::rule::deny_rule(state, own, other));
         self.addresses(state).into_iter().find_map(|(own, _)| denies(own))
     }
 
@@ -191,11 +191,12 @@ impl<'a> PathEnd<'a> {
         }
         let own = self.container?;
         let Some(address) = address_in_common_network(state, self, to) else { return self.across_networks(state, to, check) };
-        let network = resource::network::containing(state, address);
+        let network = resource::network::network_containing(state, address);
         if network.is_some_and(|network| network.kind == NetworkType::Bridge && network.lan.is_none())
             && self.server.name != to.server.name
         {
-            let message = format!("their network is a bridge on each server, and does not connect {} to other servers", self.server.name);
+            let message =
+                format!("their network is a bridge on each server, and does not connect {} to other servers", self.server.name);
             let hint = "join them in a network of another type: roost network add <network>".to_owned();
             let known = check.view(Some((Hop::Route, message, hint)));
             return Some(PathCheck { known: Some(known), ..check });

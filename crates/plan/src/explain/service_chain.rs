@@ -173,7 +173,7 @@ impl ChainBuilder<'_> {
     fn routes(&self) -> Vec<Route> {
         match &self.record.spec {
             Spec::Lb(lb) => {
-                let mut link = self.site_link(lb.front(), "", format!("{}, {}", lb.engine.as_str(), lb.mode()));
+                let mut link = self.site_link(lb.frontend(), "", format!("{}, {}", lb.engine.as_str(), lb.mode()));
                 if lb.protocol != Traffic::Http {
                     link.name = format!("port {}", lb.port);
                 }
@@ -184,8 +184,8 @@ impl ChainBuilder<'_> {
                 let sites = webserver
                     .sites
                     .iter()
-                    .filter(|(host, site)| self.host.is_none_or(|asked| site.front(host).matches_host(asked)));
-                let paths = sites.flat_map(|(host, site)| site.destinations().map(|(path, to)| (site.front(host), path, to)));
+                    .filter(|(host, site)| self.host.is_none_or(|asked| site.frontend(host).matches_host(asked)));
+                let paths = sites.flat_map(|(host, site)| site.destinations().map(|(path, to)| (site.frontend(host), path, to)));
                 let route = |(front, path, to)| match to {
                     Destination::Backend(backend) => {
                         Route { link: self.site_link(front, path, String::new()), backends: vec![backend] }
@@ -238,10 +238,11 @@ impl ChainBuilder<'_> {
         }
         let (name, _) =
             network::all(self.state).find(|(_, network)| network.subnet.is_some_and(|subnet| subnet.contains(at.ip())))?;
-        let is_open = rule::allowing(self.state, "default", name.as_str())
+        let is_open = rule::allow_rules(self.state, "default", name.as_str())
             .iter()
             .any(|rule| rule.port.is_none_or(|port| port == at.port()));
-        (!is_open).then(|| format!("no rule allows connections into network {name}: roost rule add allow default {name} {}", at.port()))
+        (!is_open)
+            .then(|| format!("no rule allows connections into network {name}: roost rule add allow default {name} {}", at.port()))
     }
 
     fn unknown_name_fault(&self, member: &Member) -> Option<String> {

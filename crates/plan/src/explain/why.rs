@@ -379,9 +379,7 @@ fn explain_server(view: &ClusterView<'_>, index: usize) -> Explanation {
         (Liveness::AgentAway, _) => {
             "has a silent agent on a machine that answers: it keeps what it has and gets nothing new".to_owned()
         }
-        (Liveness::Unknown, _) => {
-            "has not reported since the control plane started: nothing is decided about it yet".to_owned()
-        }
+        (Liveness::Unknown, _) => "has not reported since the control plane started: nothing is decided about it yet".to_owned(),
     };
     let facts = &seen.spec.facts;
     let mut lines = vec![

@@ -63,6 +63,6 @@ pub fn resource_users(state: &ClusterState, kind: Kind, name: &Name) -> Vec<Name
         let placed = state.job_plans.get(*job).into_iter().flat_map(|plan| &plan.placements);
         uses(&spec.template) || placed.into_iter().any(|one| template_of(spec, one.revision).is_some_and(|old| uses(old)))
     });
-    let rules = resource::network::rule::involving(state, name).map(|(rule, _)| rule).filter(|_| kind == Kind::Network);
+    let rules = resource::network::rule::rules_involving(state, name).map(|(rule, _)| rule).filter(|_| kind == Kind::Network);
     lone.chain(jobs.map(|(user, _)| user)).chain(rules).cloned().collect()
 }

@@ -156,10 +156,7 @@ pub enum Healthcheck {
     /// Disables the health check, including one inherited from the base image.
     None,
     /// A command that exits with 0 when the container is healthy.
-    Command {
-        line: CommandLine,
-        times: HealthcheckTiming,
-    },
+    Command { line: CommandLine, times: HealthcheckTiming },
 }
 
 /// The timing options of `HEALTHCHECK`. Durations are in nanoseconds, as in image configurations, and 0 means unset.

@@ -144,10 +144,7 @@ fn invalid_recipes_are_rejected() {
             "FROM x\nSERVICE My_SQL 1",
             "recipe line 2: \"My_SQL\" is not a service name: use 1 to 63 of a-z, 0-9 and -, beginning and ending with a letter or digit",
         ),
-        (
-            "FROM x\nSERVICE a 1\nSERVICE a 2",
-            "recipe line 3: the service a appears a second time: give this port another name",
-        ),
+        ("FROM x\nSERVICE a 1\nSERVICE a 2", "recipe line 3: the service a appears a second time: give this port another name"),
         ("FROM x\nLIMIT memory lots", "recipe line 2: \"lots\" is not a size: write a number and K, M, G or T, as in 512M"),
         (
             "FROM x\nLIMIT memory",

@@ -87,10 +87,7 @@ pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
         }
     }
     serde_json::from_slice(&text).map_err(|_| {
-        Error::call(
-            "start the pod",
-            std::io::Error::other("the shim exited without a message; is its executable complete?"),
-        )
+        Error::call("start the pod", std::io::Error::other("the shim exited without a message; is its executable complete?"))
     })
 }
 

@@ -126,14 +126,14 @@ impl Pod {
                 name: one.name.clone(),
                 pid: begun.filter(|c| c.exit_code.is_none()).and_then(Container::main),
                 exit_code: begun.and_then(|c| c.exit_code),
-                turn: Some(begun.map_or_else(|| self.turn(task, one), |c| StartState::Begun(c.started))),
+                turn: Some(begun.map_or_else(|| self.start_state(task, one), |c| StartState::Begun(c.started))),
             }
         };
         Running { started: self.started, containers: task.pod.containers.iter().map(report).collect() }
     }
 
     /// Returns the position in the start order of a container that has not started.
-    fn turn(&self, task: &ShimTask, one: &ContainerRun) -> StartState {
+    fn start_state(&self, task: &ShimTask, one: &ContainerRun) -> StartState {
         self.unmet_dependency(task, one).map_or(StartState::Next, StartState::After)
     }
 

@@ -95,7 +95,8 @@ pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
             Err(Error::not_allowed(format!("only root may use {shown}")).hint("run it as root"))
         }
         Ok(Err(e)) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
-            Err(Error::unreachable(format!("roost is not running here: nothing listens on {shown}")).hint("start it: roost up -d"))
+            Err(Error::unreachable(format!("roost is not running here: nothing listens on {shown}"))
+                .hint("start it: roost up -d"))
         }
         Ok(Err(e)) => Err(Error::unreachable(format!("cannot connect to {shown}: {e}"))),
         Err(_) => Err(Error::unreachable(format!("{shown} accepted no connection within {} s", CONNECT_TIMEOUT.as_secs()))),

@@ -78,7 +78,10 @@ impl AsyncRead for BadDisk {
 async fn an_unreadable_upload_reports_the_read_error() {
     let cluster = Cluster::new().await;
     let error = cluster.client().put_stream("/measure", BadDisk).await.unwrap_err();
-    assert_eq!((error.kind, error.message.as_str()), (Kind::Failed, "the request body of PUT /measure cannot be read: bad sector"));
+    assert_eq!(
+        (error.kind, error.message.as_str()),
+        (Kind::Failed, "the request body of PUT /measure cannot be read: bad sector")
+    );
 }
 
 #[tokio::test]

@@ -36,10 +36,7 @@ const TEMP_EXTENSION: &str = "new";
 pub enum LedgerError {
     /// A file system operation failed.
     #[error("ledger {path}: {source}")]
-    Io {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// A file was written by a newer agent.
     #[error("ledger {path} has version {found}, this agent knows up to {VERSION}: use the newer agent")]
     Newer {

@@ -52,7 +52,8 @@ impl Source {
     pub fn follow(root: &Root, path: &str) -> Result<Self> {
         let asked = relative(path);
         let real = root.directory.resolve(&asked).map_err(|errno| path_error(&asked, errno))?;
-        let real = real.to_str().ok_or_else(|| api::Error::usage(format!("{path} resolves to a name that is not valid UTF-8")))?;
+        let real =
+            real.to_str().ok_or_else(|| api::Error::usage(format!("{path} resolves to a name that is not valid UTF-8")))?;
         Self::find(root, &format!("/{real}")).map(|source| source.with_name(path))
     }
 

@@ -277,7 +277,7 @@ pub async fn delete(State(ctx): AppState, Path(digest): Path<String>) -> Result<
     let gone = digest.clone();
     let kept = Scope::blocking(move || {
         let here = drivers.images.list()?.into_iter().map(|image| image.digest);
-        Ok::<_, driver::DriverError>(here.chain(drivers.content.held()).filter(|kept| *kept != gone).collect::<Vec<_>>())
+        Ok::<_, driver::DriverError>(here.chain(drivers.content.held_digests()).filter(|kept| *kept != gone).collect::<Vec<_>>())
     });
     let kept = kept.await.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))?;
     let swept = unlist_images(&ctx, kept, alone).await?;

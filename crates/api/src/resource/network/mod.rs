@@ -135,9 +135,12 @@ impl Resource for Network {
         }
         match &self.bgp {
             Some(_) if self.kind != NetworkType::Bgp => {
-                out.push(format!("a {} network announces no routes: use the type bgp for an AS, routers or reflectors", self.kind));
+                out.push(format!(
+                    "a {} network announces no routes: use the type bgp for an AS, routers or reflectors",
+                    self.kind
+                ));
             }
-            bgp => out.extend(bgp.iter().flat_map(Bgp::complaints)),
+            bgp => out.extend(bgp.iter().flat_map(Bgp::validate)),
         }
         out
     }

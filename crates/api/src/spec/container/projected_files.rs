@@ -131,9 +131,6 @@ mod tests {
         }
         assert_eq!(validate(&[good[0].clone(), good[0].clone()], &OnChange::Nothing).len(), 1);
         assert_eq!(validate(&[ProjectedFile { mode: 0o4755, ..good[0].clone() }], &OnChange::Nothing).len(), 1);
-        assert_eq!(
-            validate(&good[1..], &OnChange::Restart),
-            ["none of its files can change: give it a config or a secret"]
-        );
+        assert_eq!(validate(&good[1..], &OnChange::Restart), ["none of its files can change: give it a config or a secret"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Lists, hashes and copies file trees. Copies preserve owners, permissions, timestamps, extended attributes, links and holes.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::root::{Ids, Root, is_directory, kind, stat_at},
 };
 use nix::{
@@ -50,11 +50,11 @@ pub fn sorted_names(directory: BorrowedFd<'_>, shown: &Path) -> Result<Vec<OsStr
         names.sort_unstable();
         Ok(names)
     };
-    listed().map_err(Error::errno(cannot("list", shown)))
+    listed().map_err(Error::errno(io_context("list", shown)))
 }
 
 fn open_at(directory: BorrowedFd<'_>, name: &OsStr, kind: OFlag, shown: &Path) -> Result<OwnedFd> {
-    openat(directory, name, READ_FLAGS | kind, Mode::empty()).map_err(Error::errno(cannot("open", shown)))
+    openat(directory, name, READ_FLAGS | kind, Mode::empty()).map_err(Error::errno(io_context("open", shown)))
 }
 
 fn too_deep(shown: &Path) -> Error {
@@ -87,8 +87,8 @@ impl<'a> TreeHasher<'a> {
 
     /// Hashes a path and the file or directory tree at it. A symbolic link at `path` itself is followed.
     pub fn add(&mut self, root: &Root, path: &Path) -> Result<()> {
-        let opened = root.open_in(path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).map_err(Error::errno(cannot("open", path)))?;
-        let stat = fstat(&opened).map_err(Error::errno(cannot("look at", path)))?;
+        let opened = root.open_in(path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).map_err(Error::errno(io_context("open", path)))?;
+        let stat = fstat(&opened).map_err(Error::errno(io_context("look at", path)))?;
         self.add_bytes(path.as_os_str().as_bytes());
         if is_directory(&stat) {
             self.add_directory(opened.as_fd(), Path::new(""), &stat, 0)
@@ -106,7 +106,7 @@ impl<'a> TreeHasher<'a> {
     }
 
     fn add_attributes(&mut self, file: BorrowedFd<'_>, shown: &Path) -> Result<()> {
-        for (name, value) in attributes(file).map_err(Error::io(cannot("read the attributes of", shown)))? {
+        for (name, value) in attributes(file).map_err(Error::io(io_context("read the attributes of", shown)))? {
             self.add_bytes(name.to_bytes());
             self.add_bytes(&value);
         }
@@ -124,7 +124,7 @@ impl<'a> TreeHasher<'a> {
             if self.ignore.ignores(&inner.to_string_lossy()) && !may_contain_included(self.ignore, directory, &name) {
                 continue;
             }
-            let Some(stat) = stat_at(directory, &name).map_err(Error::errno(cannot("look at", &inner)))? else { continue };
+            let Some(stat) = stat_at(directory, &name).map_err(Error::errno(io_context("look at", &inner)))? else { continue };
             self.add_bytes(name.as_bytes());
             match kind(&stat) {
                 SFlag::S_IFDIR => {
@@ -133,7 +133,7 @@ impl<'a> TreeHasher<'a> {
                 }
                 SFlag::S_IFREG => self.add_file(open_at(directory, &name, OFlag::empty(), &inner)?, &inner, &stat)?,
                 SFlag::S_IFLNK => {
-                    let link = readlinkat(directory, name.as_os_str()).map_err(Error::errno(cannot("read", &inner)))?;
+                    let link = readlinkat(directory, name.as_os_str()).map_err(Error::errno(io_context("read", &inner)))?;
                     self.add_bytes(link.as_bytes());
                     self.add_metadata(&stat);
                 }
@@ -149,7 +149,7 @@ impl<'a> TreeHasher<'a> {
         self.add_attributes(file.as_fd(), shown)?;
         self.hash.update(stat.st_size.to_be_bytes());
         let mut file = File::from(file);
-        io::copy(&mut file, &mut Sink(&mut self.hash)).map_err(Error::io(cannot("read", shown))).map(drop)
+        io::copy(&mut file, &mut Sink(&mut self.hash)).map_err(Error::io(io_context("read", shown))).map(drop)
     }
 }
 
@@ -278,7 +278,7 @@ impl<'a> Copier<'a> {
             if ignored && !may_contain_included(self.options.ignore, from, &name) {
                 continue;
             }
-            let Some(stat) = stat_at(from, &name).map_err(Error::errno(cannot("look at", &seen)))? else { continue };
+            let Some(stat) = stat_at(from, &name).map_err(Error::errno(io_context("look at", &seen)))? else { continue };
             if is_ignored && !ignored {
                 self.to.create_directories(to.parent().unwrap_or(Path::new("")), self.owner())?;
             }
@@ -307,7 +307,7 @@ impl<'a> Copier<'a> {
         }
         let (parent, name) = self.to.parent(to)?;
         self.remove_existing(&parent, name, to)?;
-        mkdirat(&parent, name, Mode::from_bits_truncate(0o700)).map_err(Error::errno(cannot("make", to)))
+        mkdirat(&parent, name, Mode::from_bits_truncate(0o700)).map_err(Error::errno(io_context("make", to)))
     }
 
     /// Removes an existing file or link at the destination. A directory there is an error.
@@ -317,14 +317,14 @@ impl<'a> Copier<'a> {
             Err(Errno::EISDIR) => {
                 Err(Error::Invalid(format!("/{} is a directory, and a file is to be copied there", shown.display())))
             }
-            Err(error) => Err(Error::errno(cannot("replace", shown))(error)),
+            Err(error) => Err(Error::errno(io_context("replace", shown))(error)),
         }
     }
 
     /// Copies the owner, permissions, extended attributes and timestamp of `from` to the existing directory `to`.
     pub fn copy_directory_metadata(&self, from: BorrowedFd<'_>, to: &Path) -> Result<()> {
-        let stat = fstat(from).map_err(Error::errno(cannot("look at", to)))?;
-        let made = self.to.directory(to).map_err(Error::errno(cannot("open", to)))?;
+        let stat = fstat(from).map_err(Error::errno(io_context("look at", to)))?;
+        let made = self.to.directory(to).map_err(Error::errno(io_context("open", to)))?;
         self.copy_metadata(from, &stat, made.as_fd(), to)
     }
 
@@ -332,12 +332,12 @@ impl<'a> Copier<'a> {
     /// later ones.
     fn copy_metadata(&self, from: BorrowedFd<'_>, stat: &FileStat, to: BorrowedFd<'_>, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
-        fchown(to, Some(uid), Some(gid)).map_err(Error::errno(cannot("give an owner to", shown)))?;
+        fchown(to, Some(uid), Some(gid)).map_err(Error::errno(io_context("give an owner to", shown)))?;
         let mode = Mode::from_bits_truncate(self.mode(stat));
-        fchmod(to, mode).map_err(Error::errno(cannot("set the mode of", shown)))?;
-        set_attributes(from, to).map_err(Error::io(cannot("set the attributes of", shown)))?;
+        fchmod(to, mode).map_err(Error::errno(io_context("set the mode of", shown)))?;
+        set_attributes(from, to).map_err(Error::io(io_context("set the attributes of", shown)))?;
         let time = TimeSpec::new(stat.st_mtime, stat.st_mtime_nsec);
-        futimens(to, &time, &time).map_err(Error::errno(cannot("set the time of", shown)))
+        futimens(to, &time, &time).map_err(Error::errno(io_context("set the time of", shown)))
     }
 
     fn ids(&self, stat: &FileStat) -> (Uid, Gid) {
@@ -352,11 +352,11 @@ impl<'a> Copier<'a> {
 
     /// Copies one entry that is not a directory. The destination's parent must exist.
     fn copy_entry(&mut self, from: BorrowedFd<'_>, name: &OsStr, to: &Path) -> Result<()> {
-        let Some(stat) = stat_at(from, name).map_err(Error::errno(cannot("look at", to)))? else { return Ok(()) };
+        let Some(stat) = stat_at(from, name).map_err(Error::errno(io_context("look at", to)))? else { return Ok(()) };
         match kind(&stat) {
             SFlag::S_IFREG => self.copy_file(open_at(from, name, OFlag::empty(), to)?, to),
             SFlag::S_IFLNK => {
-                let link = readlinkat(from, name).map_err(Error::errno(cannot("read", to)))?;
+                let link = readlinkat(from, name).map_err(Error::errno(io_context("read", to)))?;
                 if self.link_if_copied(&stat, to)? { Ok(()) } else { self.symlink(&link, &stat, to) }
             }
             SFlag::S_IFIFO => self.pipe(&stat, to),
@@ -368,7 +368,7 @@ impl<'a> Copier<'a> {
     fn symlink(&self, link: &OsStr, stat: &FileStat, to: &Path) -> Result<()> {
         let (parent, name) = self.to.parent(to)?;
         self.remove_existing(&parent, name, to)?;
-        symlinkat(link, &parent, name).map_err(Error::errno(cannot("make the link", to)))?;
+        symlinkat(link, &parent, name).map_err(Error::errno(io_context("make the link", to)))?;
         self.set_owner_and_time(&parent, name, stat, to)
     }
 
@@ -376,17 +376,17 @@ impl<'a> Copier<'a> {
         let (parent, name) = self.to.parent(to)?;
         self.remove_existing(&parent, name, to)?;
         let mode = Mode::from_bits_truncate(self.mode(stat));
-        mknodat(&parent, name, SFlag::S_IFIFO, mode, 0).map_err(Error::errno(cannot("make the pipe", to)))?;
+        mknodat(&parent, name, SFlag::S_IFIFO, mode, 0).map_err(Error::errno(io_context("make the pipe", to)))?;
         self.set_owner_and_time(&parent, name, stat, to)
     }
 
     fn set_owner_and_time(&self, parent: &OwnedFd, name: &OsStr, stat: &FileStat, shown: &Path) -> Result<()> {
         let (uid, gid) = self.ids(stat);
         fchownat(parent, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
-            .map_err(Error::errno(cannot("give an owner to", shown)))?;
+            .map_err(Error::errno(io_context("give an owner to", shown)))?;
         let time = TimeSpec::new(stat.st_mtime, stat.st_mtime_nsec);
         utimensat(parent, name, &time, &time, UtimensatFlags::NoFollowSymlink)
-            .map_err(Error::errno(cannot("set the time of", shown)))
+            .map_err(Error::errno(io_context("set the time of", shown)))
     }
 
     /// Creates a hard link if the same inode was already copied. Returns whether it was.
@@ -403,13 +403,13 @@ impl<'a> Copier<'a> {
         }
         let ((from, old), (parent, new)) = (self.to.parent(first)?, self.to.parent(to)?);
         self.remove_existing(&parent, new, to)?;
-        linkat(&from, old, &parent, new, AtFlags::empty()).map_err(Error::errno(cannot("link", to)))?;
+        linkat(&from, old, &parent, new, AtFlags::empty()).map_err(Error::errno(io_context("link", to)))?;
         Ok(true)
     }
 
     /// Copies an open regular file to `to`, whose parent must exist.
     pub fn copy_file(&mut self, from: OwnedFd, to: &Path) -> Result<()> {
-        let stat = fstat(&from).map_err(Error::errno(cannot("look at", to)))?;
+        let stat = fstat(&from).map_err(Error::errno(io_context("look at", to)))?;
         if kind(&stat) != SFlag::S_IFREG {
             return Err(Error::Invalid(format!("the source for /{} is not a regular file", to.display())));
         }
@@ -419,9 +419,9 @@ impl<'a> Copier<'a> {
         let (parent, name) = self.to.parent(to)?;
         self.remove_existing(&parent, name, to)?;
         let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let made = openat(&parent, name, flags, Mode::from_bits_truncate(0o600)).map_err(Error::errno(cannot("make", to)))?;
+        let made = openat(&parent, name, flags, Mode::from_bits_truncate(0o600)).map_err(Error::errno(io_context("make", to)))?;
         let (mut from, mut made) = (File::from(from), File::from(made));
-        copy_sparse(&mut from, &mut made, stat.st_size).map_err(Error::io(cannot("write", to)))?;
+        copy_sparse(&mut from, &mut made, stat.st_size).map_err(Error::io(io_context("write", to)))?;
         self.copy_metadata(from.as_fd(), &stat, made.as_fd(), to)
     }
 }

@@ -1,7 +1,7 @@
 //! Executes `COPY`, `ADD` and `WORKDIR` by writing files on top of a stage's layers.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::{
         overlay::{self, Writable},
         root::{Ids, Root, is_directory, relative},
@@ -88,7 +88,7 @@ fn write_inline_files(files: &[InlineFile], work: &WorkDir) -> Result<Vec<(PathB
         let path = work.create_subdir()?.join(&file.name);
         let written = fs::write(&path, &file.content);
         let written = written.and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(INLINE_FILE_MODE)));
-        written.map_err(Error::io(cannot("write", &path)))?;
+        written.map_err(Error::io(io_context("write", &path)))?;
         made.push((path, false));
     }
     Ok(made)
@@ -112,7 +112,7 @@ impl NewLayer {
         };
         // Use mode 0755, because overlayfs shows this as the mode of the root directory.
         let made = fs::DirBuilder::new().mode(0o755).create(&fresh.upper);
-        made.map_err(Error::io(cannot("make", &fresh.upper)))?;
+        made.map_err(Error::io(io_context("make", &fresh.upper)))?;
         Ok(fresh)
     }
 
@@ -171,7 +171,7 @@ pub fn copy_out(layers: &[PathBuf], path: &str, into: &Path, work: &WorkDir) -> 
         if !origin.stat(&path)?.is_some_and(|stat| is_directory(&stat)) {
             return Ok(());
         }
-        let from = origin.directory(&path).map_err(Error::errno(cannot("open", &path)))?;
+        let from = origin.directory(&path).map_err(Error::errno(io_context("open", &path)))?;
         let (to, ignore) = (Root::open(into)?, Ignore::default());
         let mut copier = Copier::new(&to, CopyOptions { ignore: &ignore, owner: None, mode: None });
         copier.copy_contents(from.as_fd(), Path::new(""))?;
@@ -221,8 +221,8 @@ impl<'a> Placer<'a> {
     /// Copies one selected file or directory from the source.
     fn copy_selected(&self, one: &Selected, session: &BuildSession<'_>, work: &WorkDir) -> Result<()> {
         let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK;
-        let opened = self.origin.open_in(&one.path, flags).map_err(Error::errno(cannot("open", &one.path)))?;
-        let stat = fstat(&opened).map_err(Error::errno(cannot("look at", &one.path)))?;
+        let opened = self.origin.open_in(&one.path, flags).map_err(Error::errno(io_context("open", &one.path)))?;
+        let stat = fstat(&opened).map_err(Error::errno(io_context("look at", &one.path)))?;
         let mut copier = self.copier(self.owner);
         if let Some(kept) = &one.parents {
             return self.copy_with_parents(kept, &mut copier, opened, is_directory(&stat));
@@ -251,7 +251,7 @@ impl<'a> Placer<'a> {
     fn unpack(&self, file: &mut File, shown: &Path, session: &BuildSession<'_>, work: &WorkDir) -> Result<bool> {
         let layers: &dyn Layers = session.builder.drivers.layers.as_ref();
         let Some(directory) = receive::unpack_if_archive(file, layers, work, shown)? else { return Ok(false) };
-        let from = Root::open(&directory)?.directory(Path::new("")).map_err(Error::errno(cannot("open", &directory)))?;
+        let from = Root::open(&directory)?.directory(Path::new("")).map_err(Error::errno(io_context("open", &directory)))?;
         // Create a missing destination with the default mode. Otherwise it would inherit mode 0700 from the temporary directory.
         self.root.create_directories(&self.target, self.chown.unwrap_or_default())?;
         self.copier(self.chown).copy_contents(from.as_fd(), &self.target)?;
@@ -260,7 +260,7 @@ impl<'a> Placer<'a> {
 
     /// Copies a downloaded file or a here-document.
     fn copy_extra_file(&self, path: &Path, unpack: bool, session: &BuildSession<'_>, work: &WorkDir) -> Result<()> {
-        let mut file = File::open(path).map_err(Error::io(cannot("open", path)))?;
+        let mut file = File::open(path).map_err(Error::io(io_context("open", path)))?;
         let name = Path::new(path.file_name().unwrap_or_default());
         if unpack && self.unpack(&mut file, name, session, work)? {
             return Ok(());
@@ -277,7 +277,7 @@ impl<'a> Placer<'a> {
         for part in above.iter() {
             so_far.push(part);
             let from = parents.base.join(&so_far);
-            let from = self.origin.directory(&from).map_err(Error::errno(cannot("open", &from)))?;
+            let from = self.origin.directory(&from).map_err(Error::errno(io_context("open", &from)))?;
             copier.copy_empty_directory(from.as_fd(), &self.target.join(&so_far))?;
         }
         let to = self.target.join(&parents.path);

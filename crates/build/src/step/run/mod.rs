@@ -6,7 +6,7 @@ pub mod output;
 pub mod server_apt;
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::work_dir::WorkDir,
     session::BuildSession,
     step::run::{mount_points::Stubs, mounts::RunMounts, output::CommandExit},
@@ -109,7 +109,7 @@ fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &Wo
             // Pass a symbolic link in our own directory, because the runtime unmounts the directory that contains the namespace
             // file.
             let path = work.create_subdir()?.join("network");
-            std::os::unix::fs::symlink(outer, &path).map_err(Error::io(cannot("make", &path)))?;
+            std::os::unix::fs::symlink(outer, &path).map_err(Error::io(io_context("make", &path)))?;
             Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
         }
         (Network::Default, None) => Ok(session.builder.drivers.networks.open(id, true)?),

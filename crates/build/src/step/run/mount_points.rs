@@ -1,7 +1,7 @@
 //! Removes mount points from a `RUN` step's layer: the empty files and directories that the runtime created only to mount on.
 
 use crate::{
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::{
         overlay,
         root::{Root, is_directory, kind, relative, stat_at},
@@ -81,14 +81,14 @@ fn remove(root: &Root, path: &Path, is_stub: impl Fn(&FileStat) -> bool) -> Resu
         return Ok(());
     }
     let (parent, name) = root.parent(path)?;
-    let Some(stat) = stat_at(parent.as_fd(), name).map_err(Error::errno(cannot("look at", path)))? else { return Ok(()) };
+    let Some(stat) = stat_at(parent.as_fd(), name).map_err(Error::errno(io_context("look at", path)))? else { return Ok(()) };
     if !is_stub(&stat) {
         return Ok(());
     }
     let how = if is_directory(&stat) { UnlinkatFlags::RemoveDir } else { UnlinkatFlags::NoRemoveDir };
     match unlinkat(&parent, name, how) {
         Ok(()) | Err(Errno::ENOTEMPTY | Errno::EEXIST) => Ok(()),
-        Err(error) => Err(Error::errno(cannot("remove", path))(error)),
+        Err(error) => Err(Error::errno(io_context("remove", path))(error)),
     }
 }
 

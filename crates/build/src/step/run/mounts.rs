@@ -3,7 +3,7 @@
 
 use crate::{
     cache::{lock_path, try_lock, try_lock_shared},
-    error::{Error, Result, cannot},
+    error::{Error, Result, io_context},
     filesystem::{
         overlay::{self, Writable},
         root::{Ids, Root, is_directory, relative},
@@ -152,7 +152,7 @@ impl MountBuilder<'_> {
             (work.create_subdir()?, work.create_subdir()?, work.create_subdir()?, work.create_subdir()?);
         let writable = Writable { upper: &upper, work: &beside };
         // Make the mount's root readable for commands that do not run as root.
-        fs::set_permissions(&upper, Permissions::from_mode(0o755)).map_err(Error::io(cannot("open up", &upper)))?;
+        fs::set_permissions(&upper, Permissions::from_mode(0o755)).map_err(Error::io(io_context("open up", &upper)))?;
         overlay::with_private_cwd(|| overlay::mount_overlay(below, (!read_only).then_some(&writable), &root, &scratch))?;
         host_path(&root, source, &from.description)
     }
@@ -183,7 +183,7 @@ impl MountBuilder<'_> {
             let filling = all.join(fresh.file_name().unwrap_or_default()).with_extension(base::env::seed().to_string());
             work_dir::create_private_dir(&filling)?;
             self.seed_cache(from, source, &filling)?;
-            fs::set_permissions(&filling, Permissions::from_mode(*mode)).map_err(Error::io(cannot("open up", &filling)))?;
+            fs::set_permissions(&filling, Permissions::from_mode(*mode)).map_err(Error::io(io_context("open up", &filling)))?;
             set_owner(&filling, Ids { uid: *uid, gid: *gid })?;
             if fs::rename(&filling, &path).is_err() {
                 // A concurrent build created the cache first.
@@ -203,8 +203,8 @@ impl MountBuilder<'_> {
         let (ignore, to) = (Ignore::default(), Root::open(into)?);
         let how = CopyOptions { ignore: &ignore, owner: None, mode: None };
         let from = Root::open(&seed)?.directory(Path::new(""));
-        let from = from.map_err(Error::errno(cannot("open", &seed)))?;
-        let stat = nix::sys::stat::fstat(&from).map_err(Error::errno(cannot("look at", &seed)))?;
+        let from = from.map_err(Error::errno(io_context("open", &seed)))?;
+        let stat = nix::sys::stat::fstat(&from).map_err(Error::errno(io_context("look at", &seed)))?;
         if is_directory(&stat) {
             Copier::new(&to, how).copy_contents(std::os::fd::AsFd::as_fd(&from), Path::new(""))
         } else {
@@ -217,7 +217,7 @@ fn write_script(script: &Script, work: &WorkDir) -> Result<PathBuf> {
     let path = work.unique_path();
     let written =
         fs::write(&path, &script.content).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(SCRIPT_MODE)));
-    written.map_err(Error::io(cannot("write", &path)))?;
+    written.map_err(Error::io(io_context("write", &path)))?;
     Ok(path)
 }
 
@@ -228,13 +228,13 @@ fn mount_tmpfs(work: &WorkDir, size: Option<u64>, mode: u32) -> Result<PathBuf> 
     let options = format!("mode={mode:o}{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some(options.as_str()))
-        .map_err(Error::errno(cannot("mount memory on", &path)))?;
+        .map_err(Error::errno(io_context("mount memory on", &path)))?;
     Ok(path)
 }
 
 fn set_owner(path: &Path, ids: Ids) -> Result<()> {
     chown(path, Some(Uid::from_raw(ids.uid)), Some(Gid::from_raw(ids.gid)))
-        .map_err(Error::errno(cannot("give an owner to", path)))
+        .map_err(Error::errno(io_context("give an owner to", path)))
 }
 
 /// Resolves `source` inside `root`, and returns its path on the host.

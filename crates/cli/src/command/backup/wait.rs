@@ -20,7 +20,8 @@ pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
 /// Waits until the operation has finished, and prints the outcomes that are new since `before`. Set `is_scheduled` if the
 /// operation may not have started yet.
 pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
-    let (mut interrupt, goes_on) = (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} continues in the background")));
+    let (mut interrupt, goes_on) =
+        (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} continues in the background")));
     let news = tokio::select! {
         news = poll_until_finished(client, name, before, is_scheduled) => news?,
         () = interrupt.wait() => return Err(goes_on.hint(format!("to stop it: roost backup cancel {name}"))),

@@ -304,11 +304,7 @@ async fn send(
 fn resolve_context_dir(path: &Path) -> Result<PathBuf> {
     let shown = path.display().to_string();
     let found = path.canonicalize().map_err(|error| read_error(&shown, &error))?;
-    if found.is_dir() {
-        Ok(found)
-    } else {
-        Err(Error::usage(format!("{shown} is a file: give its directory, and -f {shown}")))
-    }
+    if found.is_dir() { Ok(found) } else { Err(Error::usage(format!("{shown} is a file: give its directory, and -f {shown}"))) }
 }
 
 /// Finds the Dockerfile or recipe, and returns its file name and contents.

@@ -334,7 +334,10 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
     .await?;
     match changed.summary.len() {
         1 => message::done(&format!("{} is restored from snapshot {}", args.target, args.name)),
-        _ => message::done(&format!("the root file system of {} is restored from {}; for its data, see above", args.target, args.name)),
+        _ => message::done(&format!(
+            "the root file system of {} is restored from {}; for its data, see above",
+            args.target, args.name
+        )),
     }
     Ok(0)
 }

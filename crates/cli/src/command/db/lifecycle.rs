@@ -155,7 +155,9 @@ impl InstanceArgs {
             .await?
             .and_then(|chain| chain.lag)
             .map_or("unknown".to_owned(), |lag| lag.to_string());
-        message::note(&format!("  replica on {to}: lag {lag} behind what it has received. It lacks any changes that {from} never sent"));
+        message::note(&format!(
+            "  replica on {to}: lag {lag} behind what it has received. It lacks any changes that {from} never sent"
+        ));
         tried.summary.iter().skip(1).for_each(|warning| message::note(warning));
         if self.change.dry_run {
             return print_planned_action(&format!("promote the replica of {name} on {to}"));

@@ -61,7 +61,9 @@ pub fn print_image_ready(image: &ImageRecord, took: Duration) {
 pub async fn wait_for_image(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRecord, Duration)> {
     match wait_for_outcome(lines, name).await? {
         (ImageOutcome::Stored(image), took) => Ok((*image, took)),
-        (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => Err(Error::failed(format!("unexpected result for image {name}"))),
+        (ImageOutcome::Loaded(_) | ImageOutcome::Pushed(_), _) => {
+            Err(Error::failed(format!("unexpected result for image {name}")))
+        }
     }
 }
 

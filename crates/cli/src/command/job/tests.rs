@@ -69,7 +69,9 @@ fn a_pause_after_a_failure_is_not_reported_as_a_placement_failure() {
         let mut view = web_job(0, 1, None);
         (view.spec.count, view.last_failure) = (2, last_failure.map(str::to_owned));
         view.waiting = serde_json::from_value(waiting).unwrap();
-        let WaitState::Failed(error) = job_state(&view, JobChange::Count) else { panic!("expected a failure, but the job is still awaited") };
+        let WaitState::Failed(error) = job_state(&view, JobChange::Count) else {
+            panic!("expected a failure, but the job is still awaited")
+        };
         [vec![error.message], error.details].concat()
     };
     let (paused, full) =

@@ -83,7 +83,9 @@ impl AddressArgs {
 fn parse_single<T: FromStr>(texts: &[String], what: &str, example: &str) -> Result<Option<T>> {
     match texts {
         [] => Ok(None),
-        [text] => text.parse().map(Some).map_err(|_| Error::usage(format!("{text:?} is not a valid {what}: write it as {example}"))),
+        [text] => {
+            text.parse().map(Some).map_err(|_| Error::usage(format!("{text:?} is not a valid {what}: write it as {example}")))
+        }
         [first, second, ..] => Err(Error::usage(format!("a network has one {what}: choose {first} or {second}"))),
     }
 }

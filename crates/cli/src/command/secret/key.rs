@@ -122,8 +122,11 @@ async fn rotate(client: &Client, force: bool, args: &ChangeArgs) -> Result<u8> {
         return Ok(0);
     }
     let late = |_| {
-        Error::new(Kind::NotPlaced, format!("the rotation has not finished after {}, and continues in the background", args.timeout))
-            .hint("see: roost secret key show")
+        Error::new(
+            Kind::NotPlaced,
+            format!("the rotation has not finished after {}, and continues in the background", args.timeout),
+        )
+        .hint("see: roost secret key show")
     };
     let view = tokio::time::timeout(args.timeout.duration(), wait_for_rotation(client)).await.map_err(late)??;
     crate::progress::wait_for_routes(client).await;

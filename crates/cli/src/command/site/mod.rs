@@ -267,7 +267,7 @@ async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>
 impl SiteArgs {
     /// Builds the site settings that the flags request.
     fn site(&self, host: &str) -> Result<Site> {
-        validate::check(Site::default().front(host).validate())?;
+        validate::check(Site::default().frontend(host).validate())?;
         Ok(Site {
             backend: self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default(),
             paths: Default::default(),

@@ -28,7 +28,9 @@ pub async fn wait_until_finished(
     .await;
     let hinted = |error: Error| error.hint(format!("see: roost transfer list, or undo it: roost transfer cancel {name}"));
     let (view, took) = followed.map_err(hinted)?;
-    let view = view.ok_or_else(|| hinted(Error::unreachable("the connection to the manager was lost; the transfer continues when it is back")))?;
+    let view = view.ok_or_else(|| {
+        hinted(Error::unreachable("the connection to the manager was lost; the transfer continues when it is back"))
+    })?;
     progress::wait_for_routes(client).await;
     if let Some(server) = &view.waiting_for {
         message::note(&format!("server {server} does not answer: it is cleaned up when it is back"));

@@ -152,9 +152,8 @@ fn admit(state: &ClusterState, record: &AppRecord) -> api::Result<AppRecord> {
     let name = &record.name;
     let before = state.apps.get(name).map_or(0, |before| before.generation);
     if record.generation != before + 1 {
-        return Err(
-            Error::conflict(format!("app {name} is being installed by another request")).hint("repeat the command when that is done")
-        );
+        return Err(Error::conflict(format!("app {name} is being installed by another request"))
+            .hint("repeat the command when that is done"));
     }
     let volumes = volumes_of(record);
     if let Some(bad) = volumes.clone().find(|volume| !api::spec::validate::is_volume_name(volume)) {

@@ -66,7 +66,7 @@ impl Operation {
         Self { query: Some(type_of::<T>()), ..self }
     }
     /// Declares a required JSON request body.
-    pub const fn takes<T: JsonSchema>(self) -> Self {
+    pub const fn request_body<T: JsonSchema>(self) -> Self {
         Self { body: Some(Body::Json(type_of::<T>())), ..self }
     }
     /// Declares an optional JSON request body.
@@ -78,7 +78,7 @@ impl Operation {
         Self { body: Some(Body::Tar), ..self }
     }
     /// Declares a JSON response.
-    pub const fn answers<T: JsonSchema>(self) -> Self {
+    pub const fn json_response<T: JsonSchema>(self) -> Self {
         Self { answer: Some(ResponseBody::Json(type_of::<T>())), ..self }
     }
     /// Declares a tar archive as the response.
@@ -98,12 +98,12 @@ impl Operation {
         Self { lines: Some(type_of::<T>()), ..self }
     }
     /// Declares a JSON response that can be watched. A watch sends one line whenever the value changes.
-    pub const fn watched<T: JsonSchema>(self) -> Self {
-        self.query::<super::super::watch::WatchQuery>().answers::<T>().lines::<T>()
+    pub const fn watch_response<T: JsonSchema>(self) -> Self {
+        self.query::<super::super::watch::WatchQuery>().json_response::<T>().lines::<T>()
     }
     /// Declares a list response that can be paginated and watched.
-    pub const fn listed<T: JsonSchema>(self) -> Self {
-        self.query::<super::super::list::ListQuery>().answers::<Vec<T>>().lines::<Vec<T>>()
+    pub const fn list_response<T: JsonSchema>(self) -> Self {
+        self.query::<super::super::list::ListQuery>().json_response::<Vec<T>>().lines::<Vec<T>>()
     }
     /// Declares that the connection is upgraded to a stream of frames.
     pub const fn upgrades(self) -> Self {

@@ -37,44 +37,50 @@ use wire::{identity::Principal, server::Body};
 
 /// The OpenAPI operations of the volume routes.
 pub const OPERATIONS: &[Operation] = &[
-    op::get("/v1/volumes", "list_volumes", "List named volumes, with the containers and jobs that use them").answers::<Vec<VolumeView>>(),
-    op::post("/v1/volumes", "create_volume", "Create a volume").query::<DryRun>().takes::<NewVolume>().answers::<ChangeSummary>(),
+    op::get("/v1/volumes", "list_volumes", "List named volumes, with the containers and jobs that use them")
+        .json_response::<Vec<VolumeView>>(),
+    op::post("/v1/volumes", "create_volume", "Create a volume")
+        .query::<DryRun>()
+        .request_body::<NewVolume>()
+        .json_response::<ChangeSummary>(),
     op::get("/v1/volumes/{volume}", "show_volume", "Show a volume with its snapshots and copies")
         .query::<VolumeQuery>()
-        .answers::<VolumeDetails>(),
+        .json_response::<VolumeDetails>(),
     op::patch("/v1/volumes/{volume}", "set_volume", "Change a volume's size, copies or schedule")
         .query::<DryRun>()
-        .takes::<VolumeSettings>()
-        .answers::<ChangeSummary>(),
+        .request_body::<VolumeSettings>()
+        .json_response::<ChangeSummary>(),
     op::delete("/v1/volumes/{volume}", "delete_volume", "Delete an unused volume")
         .query::<VolumeChangeQuery>()
-        .answers::<ChangeSummary>(),
+        .json_response::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/move", "move_volume", "Start moving a volume to another server")
         .query::<DryRun>()
-        .takes::<MoveVolume>()
-        .answers::<ChangeSummary>(),
-    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel a volume's move").query::<DryRun>().answers::<ChangeSummary>(),
+        .request_body::<MoveVolume>()
+        .json_response::<ChangeSummary>(),
+    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel a volume's move")
+        .query::<DryRun>()
+        .json_response::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/failover", "fail_volume_over", "Fail over to an old copy")
         .query::<DryRun>()
-        .takes::<FailOver>()
-        .answers::<ChangeSummary>(),
+        .request_body::<FailOver>()
+        .json_response::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/clone", "clone_volume", "Clone a volume or one of its snapshots")
         .query::<VolumeChangeQuery>()
-        .takes::<CloneVolume>()
-        .answers::<ChangeSummary>(),
+        .request_body::<CloneVolume>()
+        .json_response::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/snapshots", "take_volume_snapshot", "Take a snapshot")
         .query::<VolumeChangeQuery>()
-        .takes::<NewVolumeSnapshot>()
-        .answers::<VolumeSnapshot>(),
+        .request_body::<NewVolumeSnapshot>()
+        .json_response::<VolumeSnapshot>(),
     op::delete("/v1/volumes/{volume}/snapshots/{name}", "delete_volume_snapshot", "Delete a snapshot")
         .query::<VolumeChangeQuery>()
-        .answers::<ChangeSummary>(),
+        .json_response::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/snapshots/{name}/restore", "restore_volume", "Restore a snapshot in place")
         .query::<VolumeChangeQuery>()
-        .answers::<ChangeSummary>(),
+        .json_response::<ChangeSummary>(),
     op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the calling server's volumes")
-        .takes::<Epochs>()
-        .answers::<Epochs>(),
+        .request_body::<Epochs>()
+        .json_response::<Epochs>(),
 ];
 
 pub fn routes() -> Router<Control> {

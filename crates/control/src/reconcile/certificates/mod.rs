@@ -140,7 +140,7 @@ const ELECTION_DELAY: Duration = Duration::from_secs(5);
 async fn wait_for_responders(control: &Control, host: &str) {
     let state = control.cache.current().state;
     let records: Vec<_> =
-        state.records.all().filter(|record| record.spec.fronts().iter().any(|front| front.host == Some(host))).collect();
+        state.records.all().filter(|record| record.spec.frontends().iter().any(|front| front.host == Some(host))).collect();
     let serve = |cached: &CachedState| {
         records
             .iter()

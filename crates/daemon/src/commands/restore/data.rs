@@ -8,7 +8,7 @@ use api::{
         contents::{self, Contents},
     },
 };
-use backup::{Scratch, cannot};
+use backup::{Scratch, error_context};
 use control::recover::{ServerContents, volume_name};
 use driver::{
     Archives as _,
@@ -38,7 +38,7 @@ fn install(scratch: &Scratch, item: &str, site: &VolumeLocation) -> Result<()> {
         driver
             .create(site)
             .and_then(|()| driver.create_tree(&site.live()))
-            .map_err(cannot(format!("create volume {}", site.name)))?;
+            .map_err(error_context(format!("create volume {}", site.name)))?;
     }
     scratch.install(item, &site.live(), driver.is_some())
 }
@@ -63,11 +63,11 @@ pub fn images(scratch: &Scratch, contents: &Contents) -> Result<()> {
         return Ok(());
     }
     let options = image::Options::new(config::state_path("images"), vec!["/proc/self/exe".into(), "unpack".into()]);
-    let store = image::ContentStore::open(options).map_err(cannot("open the image store"))?;
+    let store = image::ContentStore::open(options).map_err(error_context("open the image store"))?;
     for digest in &contents.images {
         let mut archive =
-            File::open(scratch.item_path(&contents::image(digest))?).map_err(cannot(format!("read image {digest}")))?;
-        store.import(&mut archive, digest, &|_| {}).map_err(cannot(format!("restore image {digest}")))?;
+            File::open(scratch.item_path(&contents::image(digest))?).map_err(error_context(format!("read image {digest}")))?;
+        store.import(&mut archive, digest, &|_| {}).map_err(error_context(format!("restore image {digest}")))?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use api::{
     cluster::server::ServerSpec,
     path,
 };
-use backup::{Index, Scratch, cannot};
+use backup::{Index, Scratch, error_context};
 use control::recover::{RecoveredStore, ServerContents};
 use std::{
     collections::BTreeMap,
@@ -45,10 +45,10 @@ pub fn run(request: &Recovery) -> Result<u8> {
     let lock = lock_empty_machine()?;
     let restored = Restoration::read(request).and_then(Restoration::execute);
     let Ok(Some((config, notes))) = restored else {
-        down::remove_dir(Path::new(path::STATE_DIR)).map_err(cannot("remove the unfinished restore"))?;
+        down::remove_dir(Path::new(path::STATE_DIR)).map_err(error_context("remove the unfinished restore"))?;
         return restored.map(|_| WOULD_CHANGE);
     };
-    fs::remove_dir_all(config::state_path(SCRATCH_DIR)).map_err(cannot("remove the scratch directory"))?;
+    fs::remove_dir_all(config::state_path(SCRATCH_DIR)).map_err(error_context("remove the scratch directory"))?;
     drop(lock);
     notes.iter().for_each(|note| base::stdio::note(&format!("note: {note}")));
     up::start_daemon()?;
@@ -67,13 +67,13 @@ fn lock_empty_machine() -> Result<File> {
     config::create_private_dir(state)?;
     // Lock the run directory, because the store takes its own lock on the state directory.
     config::create_private_dir(Path::new(path::RUN_DIR))?;
-    let lock = File::open(path::RUN_DIR).map_err(cannot("open the run directory"))?;
+    let lock = File::open(path::RUN_DIR).map_err(error_context("open the run directory"))?;
     lock.try_lock().map_err(|_| Error::conflict("another restore is running on this machine"))?;
     if config::state_path(SCRATCH_DIR).exists() {
         down::unmount_below(state);
-        down::empty_dir(state).map_err(cannot("remove the unfinished restore"))?;
+        down::empty_dir(state).map_err(error_context("remove the unfinished restore"))?;
     }
-    let mut entries = fs::read_dir(state).map_err(cannot("read the state directory"))?.flatten();
+    let mut entries = fs::read_dir(state).map_err(error_context("read the state directory"))?.flatten();
     if entries.any(|entry| entry.file_name() != "lost+found" && entry.file_name() != "log") {
         return Err(Error::conflict(format!("{} is not empty", path::STATE_DIR)).hint(hint));
     }

@@ -65,10 +65,7 @@ pub enum SupervisorError {
     Empty(&'static str),
     /// The log directory cannot be created.
     #[error("cannot create the log directory {path}: {source}")]
-    LogDir {
-        path: PathBuf,
-        source: io::Error,
-    },
+    LogDir { path: PathBuf, source: io::Error },
     /// Waiting for signals or for a child's exit failed.
     #[error("cannot wait for signals: {0}")]
     Wait(#[from] nix::Error),

@@ -136,7 +136,9 @@ fn follows_its_container(lab: &Lab) {
     eventually(TIMEOUT, "the site follows", || fetch_page(lab, "s1", "http://mywordpress.org").text() == "wordpress");
     lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     lab.sandbox(&["start", "s1"]).run().assert_code(0);
-    eventually(TIMEOUT, "the site is served after a reboot", || fetch_page(lab, "s1", "https://safe.example").text() == "wordpress");
+    eventually(TIMEOUT, "the site is served after a reboot", || {
+        fetch_page(lab, "s1", "https://safe.example").text() == "wordpress"
+    });
 }
 
 /// Checks a change where Nginx loads the new files although the agent sees the reload fail. Reverting to the old files must still

@@ -27,7 +27,7 @@ pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr 
 ";
 
 /// Returns the pairs of networks with an allow rule, in both directions. Traffic between them is not masqueraded.
-pub fn crossed(crossings: &BTreeSet<CrossNetworkRule>) -> BTreeSet<String> {
+pub fn connected_pairs(crossings: &BTreeSet<CrossNetworkRule>) -> BTreeSet<String> {
     let allowed = crossings.iter().filter(|one| one.allowed);
     allowed.flat_map(|one| [format!("{} . {}", one.from, one.to), format!("{} . {}", one.to, one.from)]).collect()
 }

@@ -92,7 +92,7 @@ const SETS: &str = "  set peers6 { type ipv6_addr; }
 
 /// The IPv6 counterpart of [`super::crossings::CHAIN`]. Each protocol has its own sets, because nft 1.0.6 cannot look up
 /// `meta l4proto` together with ranges, and an extension header would bypass `ip6 nexthdr`.
-const CROSSINGS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
+const BETWEEN_NETWORKS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
     tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr . tcp sport @allowed_tcp6 accept
     jump denials6
     ip6 saddr . ip6 daddr @allowed6 accept
@@ -142,7 +142,7 @@ impl TableConfig {
     ct state established,related accept
     ip6 saddr fe80::/10 accept
     ip6 daddr {{ fe80::/10, ff00::/8 }} accept
-{CROSSINGS}    ip6 saddr . ip6 daddr @within6 accept
+{BETWEEN_NETWORKS}    ip6 saddr . ip6 daddr @within6 accept
     iifname "{WIREGUARD_INTERFACE}" drop
     ip6 daddr @networks6 drop
   }}

@@ -262,7 +262,7 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         ("peers", rules.peers.iter().map(Ipv4Addr::to_string).collect()),
         ("homes", rules.homes.iter().map(|(underlay, subnet)| format!("{underlay} . {subnet}")).collect()),
         ("entries", rules.entries.iter().map(|(mac, mark)| format!("{} : {mark:#x}", text(mac))).collect()),
-        ("crossed", between_networks::crossed(&rules.crossings)),
+        ("crossed", between_networks::connected_pairs(&rules.crossings)),
     ];
     let further = if rules.fixed.further {
         [segments::elements(rules), between_networks::elements(&rules.crossings), ipv6::elements(rules)].concat()

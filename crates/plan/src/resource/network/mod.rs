@@ -46,7 +46,7 @@ pub(super) const fn as_network(record: &Record) -> Option<(&Name, &Network)> {
 }
 
 /// Returns the network, other than the default one, whose subnet contains the address.
-pub(crate) fn containing(state: &ClusterState, address: Ipv4Addr) -> Option<&Network> {
+pub(crate) fn network_containing(state: &ClusterState, address: Ipv4Addr) -> Option<&Network> {
     all(state).map(|(_, network)| network).find(|network| network.subnet.is_some_and(|subnet| subnet.contains(&address)))
 }
 
@@ -156,15 +156,17 @@ pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Re
 fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Network) -> Result<Network> {
     let fresh = Network { subnet: spec.subnet.or(before.subnet), number: before.number, ..spec };
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
-        return Err(Error::usage(format!("network {name} keeps its type and its subnet")).hint("create another network, and join that"));
-    }
-    if fresh.lan != before.lan {
         return Err(
-            Error::usage(format!("network {name} keeps its interface, gateway and range")).hint("create another network, and join that")
+            Error::usage(format!("network {name} keeps its type and its subnet")).hint("create another network, and join that")
         );
     }
+    if fresh.lan != before.lan {
+        return Err(Error::usage(format!("network {name} keeps its interface, gateway and range"))
+            .hint("create another network, and join that"));
+    }
     if fresh.has_ipv6() && !before.has_ipv6() || fresh.subnet6.is_some_and(|asked| Some(asked) != before.subnet6) {
-        return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change")).hint("create another network, and join that"));
+        return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change"))
+            .hint("create another network, and join that"));
     }
     let fresh = Network { ipv6: before.ipv6, subnet6: before.subnet6, ..fresh };
     let mut there = state.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));

@@ -45,12 +45,12 @@ fn range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
 }
 
 /// Returns the rules that have this network as their source or destination.
-pub(crate) fn involving<'a>(state: &'a ClusterState, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
+pub(crate) fn rules_involving<'a>(state: &'a ClusterState, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
     all(state).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
 }
 
 /// Returns the rules that allow one network to connect to another, except those that a `deny` rule overrides.
-pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec<&'a Rule> {
+pub(crate) fn allow_rules<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec<&'a Rule> {
     let rules = all(state).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
     let (mut allows, denies): (Vec<_>, Vec<_>) = rules.partition(|rule| rule.action == Action::Allow);
     allows.retain(|allow| {
@@ -60,19 +60,19 @@ pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec
 }
 
 /// Returns the name of a `deny` rule from one network to another, if there is one.
-pub(crate) fn denying<'a>(state: &'a ClusterState, from: &str, to: &str) -> Option<&'a Name> {
+pub(crate) fn deny_rule<'a>(state: &'a ClusterState, from: &str, to: &str) -> Option<&'a Name> {
     let denies = |rule: &Rule| rule.action == Action::Deny && rule.from.as_str() == from && rule.to.as_str() == to;
     all(state).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
 }
 
 /// Converts the rules that involve a network into the firewall entries for its segments.
-pub(crate) fn crossings(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
+pub(crate) fn cross_network_rules(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
     let crossing = |(_, rule): (&Name, &Rule)| {
         let (from, to) = (range(state, &rule.from)?, range(state, &rule.to)?);
         let port = rule.port.map(|port| (rule.protocol, port));
         Some(CrossNetworkRule { allowed: rule.action == Action::Allow, from, to, port })
     };
-    involving(state, network).filter_map(crossing).collect()
+    rules_involving(state, network).filter_map(crossing).collect()
 }
 
 /// Returns the networks that an `allow` rule connects, in either direction, to one of the networks in `here`. A server with the

@@ -58,7 +58,7 @@ fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpe
         }
     };
     let (range, subnet) = (network.subnet?, network.server_subnet(own.number)?);
-    let crossings = rule::crossings(state, name);
+    let crossings = rule::cross_network_rules(state, name);
     Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
 }
 

@@ -64,7 +64,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     let (state, pool) = (resolver.cluster_state(), resolver.pool(&spec.backends));
     let mut out = spec.vip.as_ref().map(|floating| vip::expand(state, record, floating)).unwrap_or_default();
     let Some(image) = &spec.image else { return Expansion { forward: Some(forward(state, spec, &pool)), ..out } };
-    let dir = config_dir(spec, Https::for_frontend(state, spec.front()), pool);
+    let dir = config_dir(spec, Https::for_frontend(state, spec.frontend()), pool);
     out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
     let main = ContainerTemplate { health, ..dir.into_container(&record.name, image, &mut out) };

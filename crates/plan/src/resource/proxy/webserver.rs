@@ -54,7 +54,7 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
     };
     let host = |(name, site): (&'a String, &'a Site)| Host {
         name,
-        https: Https::for_frontend(resolver.cluster_state(), site.front(name)),
+        https: Https::for_frontend(resolver.cluster_state(), site.frontend(name)),
         site: Some(site),
         routes: site.destinations().map(route).collect(),
     };

@@ -103,7 +103,7 @@ fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<Part
     brick.reload_with("vol", &volfile::brick(here, pool, index))?;
     brick.ensure(Command::new("glusterfsd").args(volfile_server_args(here, &format!("brick-{}", part.port))))?;
     here.connect(here.server, part.port).map_err(|_| brick.not_ready("glusterfsd"))?;
-    healer.restart_with("vol", &volfile::healer(here, pool, index))?;
+    healer.restart_with("vol", &volfile::self_heal_daemon(here, pool, index))?;
     healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
     fix_layout::ensure(here, pool, index)?;
     let pending = entries(&indices.join("xattrop")).filter(|entry| !entry.starts_with("xattrop")).take(PENDING_MAX).count();

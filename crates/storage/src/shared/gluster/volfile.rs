@@ -113,7 +113,7 @@ pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) 
     members.map(client).chain([translator(&set_name(index), "cluster/replicate", &names.join(" "), &options)]).collect()
 }
 
-pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
+pub fn self_heal_daemon(here: Context<'_>, pool: &Pool, index: usize) -> String {
     let options = [
         "iam-self-heal-daemon yes",
         "self-heal-daemon enable",

@@ -106,8 +106,7 @@ impl Database<'_> {
 
     /// Verifies a backup that was just created by loading it into a scratch database.
     pub(super) async fn verify(&self, backup: File) -> Result<()> {
-        let unusable =
-            Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it anyway");
+        let unusable = Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it anyway");
         match self.load("verify", Input::new(backup), Options { trusted: true, ..Options::default() }).await {
             Ok(loaded) => loaded.ended.success_or(unusable),
             Err(error) if error.kind == api::Kind::Failed => Err(unusable.detail(error.message)),
