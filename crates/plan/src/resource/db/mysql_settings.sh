@@ -48,8 +48,10 @@ stop_trial() { { kill -KILL "$server" && wait "$server"; } 2> /dev/null || true;
 
 # Prints a size with the suffix K, M, G or T in bytes, and 0 for other text.
 bytes() {
-    printf '%s\n' "$1" | awk '{ size = /^[0-9]+[KkMmGgTt]?$/ ? $0 * 1024 ^ index("KMGT", toupper(substr($0 " ", match($0 " ", /[^0-9]/), 1))) : 0
-        printf "%.0f\n", (size < 2 ^ 60 ? size : 2 ^ 60) }'
+    # The awk of BusyBox may be built without the operator for powers.
+    printf '%s\n' "$1" | awk '{ size = /^[0-9]+[KkMmGgTt]?$/ ? $0 + 0 : 0; most = 1073741824 * 1073741824
+        for (left = index("KMGT", toupper(substr($0 " ", match($0 " ", /[^0-9]/), 1))); left > 0; left--) size *= 1024
+        printf "%.0f\n", (size < most ? size : most) }'
 }
 
 # The buffers that the server fills over time. Those of other storage engines count only when they were set.
