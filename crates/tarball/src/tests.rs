@@ -195,6 +195,29 @@ fn existing_entries_are_replaced_without_following_symlinks() {
 }
 
 #[test]
+fn hard_links_do_not_reach_files_outside_the_destination() {
+    use tar::EntryType::{Link, Symlink};
+    let top = tempfile::tempdir().unwrap();
+    fs::write(top.path().join("secret"), "mine").unwrap();
+    for (number, hard_links) in
+        [&[("copy", "way/secret")][..], &[("alias", "way"), ("copy", "alias/secret")]].into_iter().enumerate()
+    {
+        let out = top.path().join(number.to_string());
+        fs::create_dir(&out).unwrap();
+        let mut tar = tar::Builder::new(Vec::new());
+        let hard_links = hard_links.iter().map(|(name, target)| (Link, *name, *target));
+        for (kind, name, target) in [(Symlink, "way", "..")].into_iter().chain(hard_links) {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_size(0);
+            tar.append_link(&mut header, name, target).unwrap();
+        }
+        assert!(unpack_into(&out, &tar.into_inner().unwrap()[..]).unwrap_err().to_string().contains("through a link"));
+        assert!(!out.join("copy").exists());
+    }
+}
+
+#[test]
 fn the_filter_selects_the_packed_entries() {
     let top = tempfile::tempdir().unwrap();
     fs::create_dir_all(top.path().join("in/a/b")).unwrap();

@@ -134,10 +134,15 @@ impl Unpacker<'_> {
         Ok(self.destination.map_path(base::rooted_dir::relative(path)).filter(|path| !path.as_os_str().is_empty()))
     }
 
-    fn unpack_entry(&mut self, path: &Path, entry: &Entry, data: &mut impl Read) -> Result<(), UnpackError> {
+    fn reject_path_through_link(&self, path: &Path) -> Result<(), UnpackError> {
         if path.ancestors().skip(1).any(|above| self.links.contains(above)) {
             return Err(UnpackError::Refused(format!("{:?}, which goes through a link", path.display().to_string())));
         }
+        Ok(())
+    }
+
+    fn unpack_entry(&mut self, path: &Path, entry: &Entry, data: &mut impl Read) -> Result<(), UnpackError> {
+        self.reject_path_through_link(path)?;
         let name = path.file_name().unwrap_or_default();
         let parent = self.ensure_directory(path.parent().unwrap_or(Path::new(""))).map_err(UnpackError::for_path(path))?;
         let meta = self.file_meta(entry)?;
@@ -164,6 +169,11 @@ impl Unpacker<'_> {
                 let Some(target) = self.resolve_path(&entry.link)? else {
                     return Err(UnpackError::for_path(path)(Errno::EISDIR));
                 };
+                self.reject_path_through_link(&target)?;
+                // A hard link to a symbolic link is a symbolic link too.
+                if self.links.contains(&target) {
+                    self.links.insert(path.to_owned());
+                }
                 let from =
                     self.destination.open(target.parent().unwrap_or(Path::new(""))).map_err(UnpackError::for_path(&target))?;
                 let last = target.file_name().unwrap_or_default();
