@@ -70,7 +70,16 @@ const RESERVED_KEYS: [(&str, &str); 30] = [
 /// Keys that must not be empty, because LXC treats an empty value as clearing the values that Roost has set.
 const NOT_EMPTY: [&str; 4] = ["lxc.mount.", "lxc.environment", "lxc.cgroup", "lxc.apparmor."];
 
+/// Prefixes of the raw LXC keys that run programs on the server, or expose its files or devices.
+const HOST_ACCESS_KEYS: [&str; 5] =
+    ["lxc.hook.", "lxc.mount.entry", "lxc.mount.auto", "lxc.cgroup.devices.allow", "lxc.cgroup2.devices.allow"];
+
 impl SystemRules {
+    /// Whether a raw LXC key gives the container access to its server.
+    pub fn has_host_access(&self) -> bool {
+        self.lxc.iter().any(|(key, _)| HOST_ACCESS_KEYS.iter().any(|prefix| key.starts_with(prefix)))
+    }
+
     /// Whether every setting has its default value.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
@@ -158,5 +167,20 @@ mod tests {
         let rules = SystemRules { privileged: true, ..SystemRules::default() };
         assert!(rules.validate(ContainerKind::App)[0].contains("--type system"));
         assert!(SystemRules::default().validate(ContainerKind::App).is_empty());
+    }
+
+    #[test]
+    fn raw_keys_with_access_to_the_server_are_dangerous() {
+        use crate::spec::{ContainerTemplate, ImageRef, PodTemplate};
+        let flags = |key: &str| {
+            let image = ImageRef { name: "debian".to_owned(), digest: None };
+            let mut container = ContainerTemplate::new(crate::Name::parse("container", "main").unwrap(), image);
+            container.system.lxc.push((key.to_owned(), "x".to_owned()));
+            PodTemplate::new(vec![container]).dangerous_flags().len()
+        };
+        assert_eq!(
+            ["lxc.hook.pre_start", "lxc.mount.entry", "lxc.cgroup2.devices.allow", "lxc.cap.drop"].map(flags),
+            [1, 1, 1, 0]
+        );
     }
 }

@@ -236,7 +236,8 @@ impl PodTemplate {
             let host =
                 container.mounts.iter().any(|mount| mount.source.starts_with('/')).then_some("--volume of the server's files");
             let system = container.system.privileged.then_some("--privileged");
-            container.rights.dangerous_flags().into_iter().chain(host).chain(system)
+            let raw = container.system.has_host_access().then_some("--lxc with hooks, mounts or devices");
+            container.rights.dangerous_flags().into_iter().chain(host).chain(system).chain(raw)
         });
         let around = [
             (self.network == NetworkMode::Host, "--network host"),
