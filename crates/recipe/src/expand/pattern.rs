@@ -69,6 +69,9 @@ impl Pattern {
             let matched = end.filter(|end| *end > at || last_end != Some(at));
             if let Some(end) = matched {
                 result.push_str(replacement);
+                if result.len() > super::MAX_EXPANDED_BYTES {
+                    return Err(ExpandError::TooLong { max: super::MAX_EXPANDED_BYTES });
+                }
                 if !all {
                     result.extend(letters.get(end..).unwrap_or_default());
                     return Ok(result);

@@ -154,6 +154,7 @@ fn oversized_expansions_are_rejected() {
     let quoted = format!("\"{}\"", "$a".repeat(100_000));
     assert!(matches!(word(&quoted, '\\', &|_| Some(long.clone())), Err(ExpandError::TooLong { .. })));
     assert!(matches!(word("${a//x/yyyyyyyy}", '\\', &|_| Some(long.clone())), Err(ExpandError::TooLong { .. })));
+    assert!(matches!(word("${a//x/$a}", '\\', &|_| Some(long.clone())), Err(ExpandError::TooLong { .. })));
     assert!(matches!(word(&"${a:-".repeat(100_000), '\\', &|_| None), Err(ExpandError::TooDeep { .. })));
 }
 
