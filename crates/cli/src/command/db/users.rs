@@ -180,8 +180,28 @@ impl UserArgs {
 pub async fn print_password_hint(client: &Client, name: &Name) -> Result<()> {
     let (_, spec): (_, Db) = resource::get(client, Kind::Db, name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
-    if !unseen.is_empty() {
-        message::note(&format!("  the password of {} is shown once by: roost db show {name} --password", unseen.join(", ")));
-    }
+    password_hints(name, &unseen).iter().for_each(|hint| message::note(hint));
     Ok(())
+}
+
+/// Returns one line for each user. `db show --password` needs `--user` when several passwords are new.
+fn password_hints(name: &Name, users: &[&str]) -> Vec<String> {
+    let hint = |user: &&str| {
+        let choice = if users.len() > 1 { format!(" --user {user}") } else { String::new() };
+        format!("  the password of {user} is shown once by: roost db show {name} --password") + &choice
+    };
+    users.iter().map(hint).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_name_the_user_when_several_passwords_are_new() {
+        let name = Name::parse("db", "shop").unwrap();
+        assert!(password_hints(&name, &["ann"]).concat().ends_with("shop --password"));
+        let hints = password_hints(&name, &["ann", "bob"]);
+        assert!(hints[0].ends_with("--password --user ann") && hints[1].ends_with("--password --user bob"), "{hints:?}");
+    }
 }

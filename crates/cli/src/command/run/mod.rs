@@ -401,7 +401,27 @@ pub async fn print_container_summary(client: &Client, view: &ContainerView) {
         (view.publish.first(), client.get::<api::view::ServerView>(&format!("{}/{server}", path::SERVERS)).await)
     {
         let address = port.address.map_or(home.spec.address, Into::into);
-        line.push_str(&format!(" · http://{address}:{}", port.host));
+        line.push_str(&format!(" · {}", port_url(address, port)));
     }
     message::done(&line);
+}
+
+/// Returns the URL of a published port. A TCP port is assumed to serve HTTP.
+fn port_url(address: std::net::IpAddr, port: &api::spec::PublishedPort) -> String {
+    let scheme = if port.protocol == api::spec::Protocol::Tcp { "http".to_owned() } else { port.protocol.to_string() };
+    format!("{scheme}://{}", std::net::SocketAddr::new(address, port.host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_tcp_port_is_shown_as_http() {
+        let url = |protocol: &str| {
+            let port = serde_json::from_value(serde_json::json!({"host": 5353, "container": 53, "protocol": protocol})).unwrap();
+            port_url([10, 0, 0, 1].into(), &port)
+        };
+        assert_eq!([url("tcp"), url("udp")], ["http://10.0.0.1:5353", "udp://10.0.0.1:5353"]);
+    }
 }

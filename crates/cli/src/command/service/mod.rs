@@ -225,9 +225,14 @@ const COLUMNS: &[Column<ServiceView>] = &[
     column("SERVER", |row| or_dash(row.server.as_ref())),
     column("ADDRESS", |row| or_dash(row.address.clone().or_else(|| row.probe.as_ref().map(format_probe)))),
     column("STATE", |row| or_dash(row.state.map(api::report::CheckState::as_str))),
-    column("MESSAGE", |row| or_dash(row.output.as_ref())),
+    column("MESSAGE", |row| or_dash(row.output.as_deref().map(format_output))),
     wide("TAGS", |row| row.tags.join(", ")),
 ];
+
+/// Formats the output of a check, which may include a response body, as one line without control characters.
+fn format_output(output: &str) -> String {
+    api::error::printable(output.split_whitespace().collect::<Vec<_>>().join(" "))
+}
 
 /// Formats a probe in the syntax of `roost check add`.
 fn format_probe(probe: &Probe) -> String {
@@ -319,4 +324,14 @@ async fn list(client: &Client, args: ServiceListArgs, kind: Option<ServiceKind>)
 fn belongs_to(row: &ServiceView, name: &str) -> bool {
     let container = row.container.as_deref().unwrap_or_default();
     container == name || container.split_once('/').is_some_and(|(job, _)| job == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_of_a_check_stays_in_its_table_cell() {
+        assert_eq!(format_output("200 OK Output: <p>\r\n\u{1b}[2J</p>\n"), "200 OK Output: <p> \\u{1b}[2J</p>");
+    }
 }
