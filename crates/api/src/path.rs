@@ -36,16 +36,16 @@
 //! | `GET /v1/apps`, `GET/DELETE /v1/apps/{name}` | `app::AppRecord` |
 //! | `POST /v1/images:app` | `app::AppImageRequest` → lines of `app::GetProgress` |
 //! | `POST/DELETE /v1/apps/{name}/get` | `app::GetRequest` → lines of `app::GetProgress` |
-//! | `GET /v1/{configs,secrets,…}`, `GET/PUT/DELETE /v1/…/{name}` | a spec of [`crate::resource`] → `noun::RecordView` |
+//! | `GET /v1/{configs,secrets,…}`, `GET/PUT/DELETE /v1/…/{name}` | a spec of [`crate::resource`] → `resource::RecordView` |
 //! | `GET/PATCH /v1/registry` | `registry::RegistryView` |
 //! | `POST /v1/discovery`, `GET /v1/discovery?after=` | `discovery::Command`s → `discovery::Outcome`s; NDJSON of `discovery::Batch` |
 //! | `GET /v1/events?follow=&after=` | → NDJSON of `event::Event` |
 //! | `GET /v1/metrics/{targets,cluster,servers/{name}}` | Prometheus: HTTP service discovery, and the text format |
 //! | `GET /v1/keyring`, `POST /v1/keyring/{rotate,passphrase,recover}` | `keyring::KeyringView`, `keyring::Passphrase` |
-//! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `noun::Record` |
-//! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `noun::webhook::WebhookStatus` |
+//! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `resource::Record` |
+//! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `resource::webhook::WebhookStatus` |
 //! | `GET /v1/why/{what}` | → `view::Explanation` |
-//! | `GET /v1/networks:check?from=&to=` | → one `reach::PathCheckView` per path |
+//! | `GET /v1/networks:check?from=&to=` | → one `network::connectivity::PathCheckView` per path |
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
 //! | `GET /v1/settled` | → `view::PropagationStatus`, once every live server has applied the current names and routes |
 //! | `GET /v1/agent/assignment?generation=` | (agents) → NDJSON of `assignment::Assignment` |
@@ -68,10 +68,10 @@
 //! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |
 //! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the final steps of a transfer, on its target |
 //! | `POST /v1/images:check` | `follow::TagCheck` → the manifest's digest, if the tag has changed |
-//! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::order` |
+//! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::agent_request` |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
 //! | `GET /v1/metrics` | container metrics in the Prometheus text format |
-//! | `POST /v1/reach` | a list of `reach::ConnectivityProbe` → a list of `reach::Outcome` |
+//! | `POST /v1/reach` | a list of `network::connectivity::ConnectivityProbe` → a list of `network::connectivity::Outcome` |
 //! | `POST /v1/status` | → the ready instances on this server, for an agent that cannot reach a manager |
 //! | `GET /v1/ports` | → `report::HeldPort` of every port in use on the server itself |
 //! | `GET/DELETE /v1/blobs/{digest}` | bytes |

@@ -1,14 +1,14 @@
 //! Builds images by executing the plan from the `recipe` crate. Each step that changes files becomes a layer.
 //!
 //! A stage is a chain of layers in the content store. `COPY`, `ADD` and `WORKDIR` write to an overlay of the existing layers and
-//! an empty upper directory, mounted in a thread's private mount namespace ([`view`]). `RUN` runs in an ordinary container
+//! an empty upper directory, mounted in a thread's private mount namespace ([`filesystem::overlay`]). `RUN` runs in an ordinary container
 //! ([`run`]). The upper directory then becomes the next layer. Each layer is cached under a key of all its inputs ([`cache`]), so
 //! an unchanged step is not repeated.
 //!
 //! `--link` is accepted but has no effect, because a layer's cache key always includes the layers below it.
 //!
 //! *Invariants:* the kernel resolves every path of a file or archive inside the root that it belongs to ([`root`]). A build's
-//! temporary files are all in its own directory ([`work`]), which is removed when the build ends. The next process removes
+//! temporary files are all in its own directory ([`filesystem::work_dir`]), which is removed when the build ends. The next process removes
 //! anything that a killed one left behind.
 
 mod base_images;

@@ -77,7 +77,7 @@ fn check_host_command(host: HostCommand, global: &parser::flags::Global) -> api:
     Ok(Invocation::Host(host))
 }
 
-/// Parses a command line that is already in canonical form (see `flat::rewrite`).
+/// Parses a command line that is already in canonical form (see `parser::flat_commands::rewrite`).
 fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let args = docker::normalise_args(args);
     let tried = |mut definition: clap::Command| {

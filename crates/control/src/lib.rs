@@ -1,6 +1,6 @@
 //! The control plane: HTTP API, admission, reconcilers (one file each) and agent sessions.
 //!
-//! *Invariant:* this crate makes no planning decisions. It keeps a [`api::Snapshot`] in sync with the store, passes it to `plan`,
+//! *Invariant:* this crate makes no planning decisions. It keeps a [`api::ClusterState`] in sync with the store, passes it to `plan`,
 //! and commits the result in a transaction guarded by the leader key. Reports and liveness are soft state: they are lost with the
 //! process, and agents send them again.
 

@@ -29,5 +29,5 @@ fn check_message(error: &impl std::fmt::Display) {
     assert!(says.chars().count() <= MAX_MESSAGE_CHARS, "an error message has {} characters: {says}", says.chars().count());
 }
 
-/// The maximum length of an error message in characters: the limit of `api::error::sentence`, plus an allowance for the location.
+/// The maximum length of an error message in characters: the limit of `api::error`, plus an allowance for the location.
 const MAX_MESSAGE_CHARS: usize = 1024;

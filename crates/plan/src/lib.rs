@@ -5,7 +5,7 @@
 //! state, time and seed give the same proposal. Planning again at the same time, with that proposal applied, gives an empty
 //! proposal.
 //!
-//! [`propose`] is the only entry point that changes the plan. [`names`], [`routes`] and [`assignment`] derive the data for each
+//! [`propose`] is the only entry point that changes the plan. [`name_table`], [`routes`] and [`assignment`] derive the data for each
 //! server from a finished plan. [`why`] explains a plan to the user. [`check`] verifies a plan independently and shares no code
 //! with the planner.
 

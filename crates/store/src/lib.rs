@@ -1,5 +1,5 @@
 //! The key-value store for the cluster state, with revisions, guarded commits and watches. All implementations must pass the
-//! conformance [`suite`].
+//! conformance [`conformance`].
 //!
 //! A store maps keys to bytes and has a single [`Revision`], which every commit raises by exactly one. A client reads at a
 //! revision, decides, and commits with [`Guard`]s on the keys that it read. The commit is rejected if any of them has changed.
@@ -29,7 +29,7 @@ pub use watch::{Event, Watch};
 
 /// The interface of a store. It is object-safe, and is shared as `Arc<dyn Store>`.
 ///
-/// Every implementation has these properties, which [`suite`] tests:
+/// Every implementation has these properties, which [`conformance`] tests:
 ///
 /// * An acknowledged commit is visible to every later read.
 /// * Each commit raises the revision by exactly one.

@@ -1,7 +1,7 @@
 //! Checks the repository's rules: allowed imports, module cycles, size limits, banned code, undeclared files, licences and
 //! outdated documents.
 //!
-//! Each rule is a function from the [`house::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
+//! Each rule is a function from the [`workspace::Workspace`] to a list of [`finding::Finding`]s. The [`ratchet`] then filters out the
 //! known violations, whose list may only shrink.
 
 mod banned;

@@ -176,7 +176,7 @@ mod tests {
             let image = ImageRef { name: "debian".to_owned(), digest: None };
             let mut container = ContainerTemplate::new(crate::Name::parse("container", "main").unwrap(), image);
             container.system.lxc.push((key.to_owned(), "x".to_owned()));
-            PodTemplate::new(vec![container]).dangerous_flags().len()
+            PodTemplate::new(container).dangerous_flags().len()
         };
         assert_eq!(
             ["lxc.hook.pre_start", "lxc.mount.entry", "lxc.cgroup2.devices.allow", "lxc.cap.drop"].map(flags),

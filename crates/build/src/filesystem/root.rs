@@ -57,9 +57,9 @@ impl Root {
     /// Returns the status of the file that a path resolves to, or `None` if it does not exist.
     pub fn stat(&self, path: &Path) -> Result<Option<FileStat>> {
         match self.open_in(path, OFlag::O_PATH) {
-            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(io_context("look at", path))),
+            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(io_context("inspect", path))),
             Err(Errno::ENOENT | Errno::ENOTDIR) => Ok(None),
-            Err(error) => Err(Error::errno(io_context("look at", path))(error)),
+            Err(error) => Err(Error::errno(io_context("inspect", path))(error)),
         }
     }
 

@@ -85,7 +85,7 @@ fn find_matches(root: &Root, directory: &Path, source: &Source, depth: usize) ->
             all.push(selected(source, path));
             continue;
         }
-        let stat = stat_at(opened.as_fd(), &name).map_err(Error::errno(io_context("look at", &path)))?;
+        let stat = stat_at(opened.as_fd(), &name).map_err(Error::errno(io_context("inspect", &path)))?;
         if depth > 1 && stat.is_some_and(|stat| is_directory(&stat)) {
             all.extend(find_matches(root, &path, source, depth - 1)?);
         }

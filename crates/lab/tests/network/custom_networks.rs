@@ -115,7 +115,7 @@ fn check_invalid_input(lab: &Lab) {
         ("network add red --subnet 10.200.0.64/26", 4, "overlaps 10.200.0.0/24, which server s1 is connected to"),
         ("network add red --subnet 10.9.0.0/25", 4, "subnet 10.9.0.0/25 of network red overlaps 10.9.0.0/24 of network blue"),
         ("network add red --subnet 10.9.1.1/24", 2, "10.9.1.1/24 is an address, not a subnet"),
-        ("network add red --subnet x", 2, "is no subnet"),
+        ("network add red --subnet x", 2, "is not a valid subnet"),
         ("network add red --servers s9", 3, "no server s9"),
         ("network add blue", 4, "there is a network blue already"),
         ("network add default", 4, "default is a reserved network name"),

@@ -1,6 +1,6 @@
 //! Encrypted links between servers: [`WireGuard`] reconciles an interface with an [`api::network::wireguard::WireGuardLink`].
 //!
-//! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`tunnel`]). Both backends accept the
+//! The kernel's WireGuard is used if available. Otherwise a Roost process serves each link ([`userspace`]). Both backends accept the
 //! same updates and report the same state (`state`), so the changes are computed in one place.
 //!
 //! Private keys are generated on the server and never leave it ([`Keys`]). Other servers need only [`Keys::public`].
@@ -48,7 +48,7 @@ pub struct Options {
     /// The directory for the control sockets of the user-space processes, such as `/run/roost/wireguard`. Like the processes, it
     /// should not survive a reboot.
     pub sockets: PathBuf,
-    /// The program and leading arguments that run [`tunnel::main`], such as `["/usr/bin/roost", "wireguard"]`.
+    /// The program and leading arguments that run [`userspace::main`], such as `["/usr/bin/roost", "wireguard"]`.
     pub program: Vec<OsString>,
     /// Whether to use the kernel's WireGuard if it is available.
     pub kernel: bool,

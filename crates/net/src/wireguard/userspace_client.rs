@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Processes {
     /// The directory with one control socket for each link.
     pub directory: PathBuf,
-    /// The program and leading arguments that run [`super::tunnel::main`].
+    /// The program and leading arguments that run [`super::userspace::main`].
     pub program: Vec<OsString>,
 }
 

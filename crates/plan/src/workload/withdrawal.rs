@@ -1,5 +1,5 @@
 //! Computes what a draining instance must wait for before its agent may stop it: its removal from DNS, load balancers and service
-//! discovery. The manager does the waiting, and records the result in [`Snapshot::withdrawn`].
+//! discovery. The manager does the waiting, and records the result in [`ClusterState::withdrawn`].
 
 use crate::{
     network::dns_names::address,

@@ -222,7 +222,7 @@ impl<'a> Placer<'a> {
     fn copy_selected(&self, one: &Selected, session: &BuildSession<'_>, work: &WorkDir) -> Result<()> {
         let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK;
         let opened = self.origin.open_in(&one.path, flags).map_err(Error::errno(io_context("open", &one.path)))?;
-        let stat = fstat(&opened).map_err(Error::errno(io_context("look at", &one.path)))?;
+        let stat = fstat(&opened).map_err(Error::errno(io_context("inspect", &one.path)))?;
         let mut copier = self.copier(self.owner);
         if let Some(kept) = &one.parents {
             return self.copy_with_parents(kept, &mut copier, opened, is_directory(&stat));

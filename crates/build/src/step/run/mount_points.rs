@@ -81,7 +81,7 @@ fn remove(root: &Root, path: &Path, is_stub: impl Fn(&FileStat) -> bool) -> Resu
         return Ok(());
     }
     let (parent, name) = root.parent(path)?;
-    let Some(stat) = stat_at(parent.as_fd(), name).map_err(Error::errno(io_context("look at", path)))? else { return Ok(()) };
+    let Some(stat) = stat_at(parent.as_fd(), name).map_err(Error::errno(io_context("inspect", path)))? else { return Ok(()) };
     if !is_stub(&stat) {
         return Ok(());
     }

@@ -204,7 +204,7 @@ impl MountBuilder<'_> {
         let how = CopyOptions { ignore: &ignore, owner: None, mode: None };
         let from = Root::open(&seed)?.directory(Path::new(""));
         let from = from.map_err(Error::errno(io_context("open", &seed)))?;
-        let stat = nix::sys::stat::fstat(&from).map_err(Error::errno(io_context("look at", &seed)))?;
+        let stat = nix::sys::stat::fstat(&from).map_err(Error::errno(io_context("inspect", &seed)))?;
         if is_directory(&stat) {
             Copier::new(&to, how).copy_contents(std::os::fd::AsFd::as_fd(&from), Path::new(""))
         } else {

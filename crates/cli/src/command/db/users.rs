@@ -200,8 +200,8 @@ mod tests {
     #[test]
     fn hints_name_the_user_when_several_passwords_are_new() {
         let name = Name::parse("db", "shop").unwrap();
-        assert!(password_hints(&name, &["ann"]).concat().ends_with("shop --password"));
-        let hints = password_hints(&name, &["ann", "bob"]);
-        assert!(hints[0].ends_with("--password --user ann") && hints[1].ends_with("--password --user bob"), "{hints:?}");
+        assert!(password_hints(&name, &["blog"]).concat().ends_with("shop --password"));
+        let hints = password_hints(&name, &["blog", "wiki"]);
+        assert!(hints[0].ends_with("--password --user blog") && hints[1].ends_with("--password --user wiki"), "{hints:?}");
     }
 }

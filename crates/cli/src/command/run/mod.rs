@@ -408,7 +408,7 @@ pub async fn print_container_summary(client: &Client, view: &ContainerView) {
 
 /// Returns the URL of a published port. A TCP port is assumed to serve HTTP.
 fn port_url(address: std::net::IpAddr, port: &api::spec::PublishedPort) -> String {
-    let scheme = if port.protocol == api::spec::Protocol::Tcp { "http".to_owned() } else { port.protocol.to_string() };
+    let scheme = if port.protocol == api::spec::Protocol::Tcp { "http" } else { port.protocol.as_str() };
     format!("{scheme}://{}", std::net::SocketAddr::new(address, port.host))
 }
 

@@ -90,7 +90,7 @@ const SETS: &str = "  set peers6 { type ipv6_addr; }
   set denied_udp6 { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
 ";
 
-/// The IPv6 counterpart of [`super::crossings::CHAIN`]. Each protocol has its own sets, because nft 1.0.6 cannot look up
+/// The IPv6 counterpart of [`super::between_networks::CHAIN`]. Each protocol has its own sets, because nft 1.0.6 cannot look up
 /// `meta l4proto` together with ranges, and an extension header would bypass `ip6 nexthdr`.
 const BETWEEN_NETWORKS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
     tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr . tcp sport @allowed_tcp6 accept

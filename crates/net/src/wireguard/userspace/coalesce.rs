@@ -1,4 +1,4 @@
-//! Coalesces consecutive packets of one TCP connection into one large packet for the kernel. This is the reverse of `large`.
+//! Coalesces consecutive packets of one TCP connection into one large packet for the kernel. This is the reverse of `gso`.
 //!
 //! The packets stay in the buffer where they were decrypted. The kernel receives the first packet's headers and the payloads of
 //! all.

@@ -5,8 +5,8 @@
 //! process. Its addresses and routes stay, and packets sent meanwhile are lost instead of taking an unencrypted route.
 //!
 //! One thread moves packets in both directions. The main cost is each packet's path through the kernel, not the cipher. The
-//! process therefore exchanges large offloaded packets with the TUN device, and sends and receives datagrams in batches (`large`,
-//! `merge`, `outbox`, `udp`).
+//! process therefore exchanges large offloaded packets with the TUN device, and sends and receives datagrams in batches (`gso`,
+//! `coalesce`, `outbox`, `udp`).
 
 mod allowed_ips;
 mod checksum;

@@ -1,5 +1,5 @@
-//! The shim's event loop. It copies container output to logs and consoles, and stops containers on request. [`talk`] handles
-//! client requests, and [`ends`] handles container exits.
+//! The shim's event loop. It copies container output to logs and consoles, and stops containers on request. [`requests`] handles
+//! client requests, and [`exits`] handles container exits.
 
 mod exits;
 mod requests;

@@ -1,6 +1,6 @@
 //! Handles `roost get`: obtains an app's images, creates all its containers in one commit with its record, and waits for them.
 //!
-//! [`super::through`] supervises the wait, which continues if the client disconnects or the manager restarts.
+//! [`super::install`] supervises the wait, which continues if the client disconnects or the manager restarts.
 
 pub mod images;
 
