@@ -1,4 +1,4 @@
-//! The health check clients that agents and discovery endpoints share: TLS connections and gRPC's health protocol.
+//! The health check clients that agents and discovery endpoints share: HTTP, TLS and gRPC's health protocol.
 //!
 //! *Invariant:* the caller opens the connection and applies the timeout. Every error is a message that can be shown as the
 //! check's output.

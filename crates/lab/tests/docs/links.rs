@@ -26,10 +26,24 @@ fn resolves(page: &str, target: &str) -> bool {
     source(&file).exists() && (wanted.is_empty() || has_heading())
 }
 
+/// The file names of the design pages, without their index.
+fn design_pages() -> Vec<String> {
+    let names = source("docs/design").read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name != "README.md").collect()
+}
+
+#[test]
+fn the_index_of_the_design_pages_links_each_of_them() {
+    let indexed = targets("docs/design/README.md");
+    let missing: Vec<_> = design_pages().into_iter().filter(|page| !indexed.contains(page)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
+
 #[test]
 fn no_link_is_broken() {
     assert!(!resolves("README.md", "docs/nothing.md") && !resolves("README.md", "docs/jobs.md#nothing"));
-    let pages = [PAGES, PROSE, LINKS_ONLY].concat();
+    let design: Vec<_> = design_pages().iter().map(|name| format!("docs/design/{name}")).collect();
+    let pages = [PAGES, PROSE, LINKS_ONLY, &design.iter().map(String::as_str).collect::<Vec<_>>()].concat();
     let links = pages.iter().flat_map(|page| targets(page).into_iter().map(move |target| (page, target)));
     let dead: Vec<_> = links.filter(|(page, target)| !resolves(page, target)).collect();
     assert!(dead.is_empty(), "{dead:#?}");

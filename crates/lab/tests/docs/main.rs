@@ -68,6 +68,7 @@ const PROSE: &[&str] = &[
     "docs/README.md",
     "docs/catalogue.md",
     "docs/dependencies.md",
+    "docs/design/README.md",
     "docs/docker.md",
     "docs/install.md",
     "docs/performance.md",
