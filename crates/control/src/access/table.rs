@@ -44,7 +44,7 @@ macro_rules! table {
 
 table! {
     //                      admin read metrics deploy
-    Identify   "identify"   Yes   Yes  Yes     Yes    "ask who it is";
+    Identify   "identify"   Yes   Yes  Yes     Yes    "read its own identity";
     Metrics    "metrics"    Yes   Yes  Yes     No     "read metrics";
     List       "list"       Yes   Yes  No      No     "list or show what the cluster has";
     Logs       "logs"       Yes   Yes  No      No     "read logs";

@@ -7,14 +7,14 @@ const HEAD: &str = "# Flat commands
 
 <!-- Generated. To update: INSTA_UPDATE=always cargo test -p roost-cli reference -->
 
-Roost's commands have the form `noun verb`, such as `job add`. The help and the guides use that form. Many commands also have a flat form of one
+Roost's commands have the form `resource verb`, such as `job add`. The help and the guides use that form. Many commands also have a flat form of one
 word, such as `addjob`. Both forms take the same arguments and flags, and both will keep working.
 ";
 
 const FLOCKPORT: &str = "## From Flockport
 
-Flockport was a container manager whose commands join the verb and the noun. Roost accepts them so that Flockport's guides and scripts still run,
-and forms words for its other nouns in the same way. A plural works too, as in `listjobs`. If the binary is installed under the name `flockport`,
+Flockport was a container manager whose commands join the verb and the resource. Roost accepts them so that Flockport's guides and scripts still run,
+and forms words for its other resources in the same way. A plural works too, as in `listjobs`. If the binary is installed under the name `flockport`,
 it behaves the same. `addb` and `ugradejob` are spelled as they are in Flockport's guide.
 ";
 
@@ -24,7 +24,7 @@ Roost accepts Docker's names for these commands. It also accepts Docker's `conta
 [Coming from Docker](../from-docker.md).
 ";
 
-const SHORTCUTS: &str = "## Shortcuts\n\nThese leave out the noun or the verb of a frequent command.\n";
+const SHORTCUTS: &str = "## Shortcuts\n\nThese leave out the resource or the verb of a frequent command.\n";
 const SHORTCUT_WORDS: &[&str] = &["drain", "undrain", "jobs", "servers", "rollback", "scale", "upgrade"];
 
 fn table<'a>(words: impl Iterator<Item = &'a String>) -> String {
