@@ -413,7 +413,7 @@ fn io_weights_and_memory_nodes_are_applied_or_rejected() {
     } else {
         // On cgroups v1 the flag is rejected, unless the I/O scheduler supports weights. In that case the container runs but has
         // no `io.weight` file.
-        let said = ["gives nobody a weight on its disks", "No such file"];
+        let said = ["does not support a weight on its disks", "No such file"];
         assert!(said.iter().any(|why| weighed.stderr.contains(why)), "{weighed}");
     }
 }

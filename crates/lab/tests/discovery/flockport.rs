@@ -6,7 +6,7 @@ use std::{net::Ipv4Addr, time::Duration};
 
 /// A generous timeout for any step on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const TEXT: &str = include_str!("seed/discovery.txt");
+const TEXT: &str = include_str!("flockport/discovery.txt");
 /// The address at which Flockport's text adds the endpoint to server s1.
 const ENDPOINT: &str = "10.0.4.10";
 

@@ -13,7 +13,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/rented");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/install/cloud_root");
 /// A registry address whose host name is not in `/etc/hosts`. On the cloud images, libnss-myhostname resolves it.
 const REGISTRY: &str = "registry.localhost:5000";
 

@@ -4,7 +4,7 @@ use crate::{Login, TIMEOUT, certificate, cluster, curl, curl_on, file, ok, pages
 use lab::{Lab, OUTSIDE, eventually};
 use std::{collections::BTreeMap, fs};
 
-const TEXT: &str = include_str!("seed/managed.txt");
+const TEXT: &str = include_str!("flockport/managed.txt");
 const HOSTS: &str = "127.0.0.1\tlocalhost";
 
 /// Starts a cluster with servers and containers at the addresses that Flockport's text uses.
